@@ -9,7 +9,7 @@ k8s_core.renew(__file__)
 from k8s_core.machine.probe import vip
 from k8s_core.model.config import display
 from k8s_core.system import pillar, pillar_cache
-from k8s_core.system.loader import CALL, JOB
+from k8s_core.system.loader import JOB
 
 
 def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:
@@ -40,11 +40,6 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
 def declared(**job: Any) -> dict[str, Any]:
     """Internal. Return the result of ``load`` with its real values, for ``map.jinja``."""
     return _for_caller(pillar.load(JOB), job)
-
-
-def in_force(**job: Any) -> dict[str, Any]:
-    """Internal. Return the configuration that other functions use here: the deployed one, unless the master names another."""
-    return _for_caller(pillar.load(CALL), job)
 
 
 def orchestration() -> dict[str, Any]:

@@ -12,7 +12,7 @@ from k8s_core.master.minions import remote
 from tests.support import calls
 
 MODULES = [value.name for value in vars(remote).values() if isinstance(value, remote._Module)]
-SCALARS = (str, int, float, bool, types.NoneType, object, typing.Any, ...)
+SCALARS = (str, int, float, bool, None, types.NoneType, object, typing.Any, ...)
 CONTAINERS = (list, dict, tuple, types.UnionType, typing.Union)
 CONTAINERS += tuple(getattr(collections.abc, name) for name in ("Collection", "Iterable", "Mapping", "Sequence"))
 

@@ -28,7 +28,8 @@ from k8s_core.model.etcd import bootstrap
 from k8s_core.model.runs.request import KEEP_EDITS, OVERRIDES
 from k8s_core.model.runs.view import DEPLOYED, VIEW
 from k8s_core.model.util.job import Job
-from k8s_core.system import deployed, processes, salt_minion
+from k8s_core.system import deployed, pillar, processes, salt_minion
+from k8s_core.system.loader import CALL
 from k8s_core.system.salt_minion import ERRORS
 from tests.support import calls
 from tests.support.component import STATE, Systemd, issue_for_scheduler
@@ -92,6 +93,11 @@ class Controller:
             return calls.run(self.minion.modules, function, *arguments, view=view, **keywords)
         return self.minion.modules[function](*arguments, **keywords)
 
+    def configuration(self):
+        """Return the configuration that an execution function uses."""
+        self._begin_job({})
+        return self.minion.modules.run(pillar.load, CALL)
+
     def survey(self, view, **keywords):
         return self.call("k8s_controller.survey", view=view, **keywords)
 
@@ -129,7 +135,7 @@ class Controller:
         self.pillar[pillar_copy.SHARE] = {pillar_copy.FILE: pillar_copy.dumps(pillar_copy.of(self.pillar, defaults))}
 
     def in_force(self, name=SCHEDULER):
-        return self.call("k8s_config.in_force")["components"][name]
+        return self.configuration()["components"][name]
 
     def stored(self, name=SCHEDULER):
         return json.loads((self.directory / f"{name}.json").read_text())["pillar"]
@@ -274,9 +280,9 @@ def test_state_run_without_a_view_applies_the_edit(controller, edit):
 
 @pytest.mark.parametrize("edit", EDITS)
 def test_functions_ignore_a_pending_edit(controller, edit):
-    configuration, expiry = controller.call("k8s_config.in_force"), controller.call("k8s_certificate.expiry")
+    configuration, expiry = controller.configuration(), controller.call("k8s_certificate.expiry")
     EDITS[edit](controller)
-    assert controller.call("k8s_config.in_force") == configuration
+    assert controller.configuration() == configuration
     assert controller.call("k8s_certificate.expiry").keys() == expiry.keys()
     status = controller.survey(DEPLOYED)
     assert (status["errors"], SLS.keys() & {*status["due"]}) == ([], set())
@@ -334,14 +340,14 @@ def test_command_takes_only_the_keys_that_its_view_names(controller):
     controller.edit(FLAG, {"release": NEW})
     view = {**DEPLOYED, "edits": [{"path": [PILLAR, "scheduler", "settings", "v"], "value": 4}]}
     assert controller.apply(**{VIEW: view}).changes["process"] == "restart (flag v)"
-    assert (controller.in_force()["settings"]["v"], controller.in_force()["release"]) == ("4", OLD)
+    assert (controller.configuration()["settings"]["v"], controller.in_force()["release"]) == ("4", OLD)
 
 
 def test_half_done_upgrade_is_neither_finished_nor_undone(controller, defaults):
     controller.hand_out(defaults)
     controller.edit({"release": NEW})
     assert controller.apply(API).result is True
-    configuration = controller.call("k8s_config.in_force")
+    configuration = controller.configuration()
     downloads = {row["name"]: row["directory"] for row in configuration["downloads"]}
     for name, release in {API: NEW, SCHEDULER: OLD}.items():
         assert configuration["components"][name]["release"] == release
@@ -477,7 +483,7 @@ def test_manifests_in_the_pillar_are_applied_as_they_were_pinned(bare, api):
 
 def test_controller_without_a_copy_keeps_its_release_and_controllers(updated, declared):
     updated.edit({"release": NEW, "controllers": {"controller-3": None}})
-    configuration = updated.call("k8s_config.in_force")
+    configuration = updated.configuration()
     assert configuration["controllers"] == declared["controllers"]
     assert {configuration["components"][name]["release"] for name in SLS} == {OLD}
     assert updated.survey(DEPLOYED, pending=True)["undeployed"].keys().isdisjoint(SLS)
@@ -602,4 +608,4 @@ def test_machines_are_those_of_the_masters_copy(controller, defaults):
     controller.edit({"controllers": {"controller-3": None}})
     controller.hand_out(defaults)
     controller.edit({"controllers": {"controller-2": None}})
-    assert [*controller.call("k8s_config.in_force")["controllers"]] == ["controller-1", "controller-2"]
+    assert [*controller.configuration()["controllers"]] == ["controller-1", "controller-2"]

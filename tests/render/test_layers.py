@@ -298,6 +298,12 @@ def test_core_imports_no_entry_point():
     assert packages.isdisjoint(path.stem for path in ENTRY_POINTS.values())
 
 
+def test_only_mypy_imports_the_execution_modules():
+    users = {name for name, path in MODULES.items() for module, _ in imports(parse(path)) if layer(module) == "_modules"}
+    at_run_time = [node.module for node in parse(MODULES["master.minions.remote"]).body if isinstance(node, ast.ImportFrom)]
+    assert (users, "_modules" in at_run_time) == ({"master.minions.remote"}, False)
+
+
 def test_no_late_imports():
     """After a sync, an import within a function could load another version of the core than the one that runs."""
     late = []

@@ -16,7 +16,7 @@ def test_key_is_replaced_and_no_deploy_takes_it_back(bare_shared):
     said = " ".join(runner(cluster, "k8s_rollout.deploy").split())
     assert "get its pillar: controller-2, controller-3." in said
     cluster.salt("saltutil.refresh_pillar", "wait=True", target=node.name)
-    for function in ("k8s_config.load", "k8s_config.declared", "k8s_config.in_force"):
+    for function in ("k8s_config.load", "k8s_config.declared"):
         assert cluster.salt(function, target=node.name)[node.name]["backups"]["command"] == "(masked)"
     cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
 

@@ -49,13 +49,6 @@ def evict(
         return drain.by_node(left)
 
 
-def unmanaged(api: Instance, names: Collection[str]) -> dict[str, list[RemainingPod]]:
-    """Return by node the pods that no controller would recreate."""
-    with Client(api, TRIES) as client:
-        pods = [pod for name in names for pod in nodes.pods_on(client, name) if drain.must_leave(pod) and _is_unmanaged(pod)]
-    return drain.by_node((pod, drain.UNMANAGED) for pod in pods)
-
-
 def _is_unmanaged(pod: Object) -> bool:
     return not (drain.controller_of(pod) or pod["metadata"].get("deletionTimestamp"))
 
