@@ -340,7 +340,7 @@ def test_command_takes_only_the_keys_that_its_view_names(controller):
     controller.edit(FLAG, {"release": NEW})
     view = {**DEPLOYED, "edits": [{"path": [PILLAR, "scheduler", "settings", "v"], "value": 4}]}
     assert controller.apply(**{VIEW: view}).changes["process"] == "restart (flag v)"
-    assert (controller.configuration()["settings"]["v"], controller.in_force()["release"]) == ("4", OLD)
+    assert (controller.in_force()["settings"]["v"], controller.in_force()["release"]) == ("4", OLD)
 
 
 def test_half_done_upgrade_is_neither_finished_nor_undone(controller, defaults):
