@@ -229,7 +229,8 @@ class Transport:
         quiet: dict[str, list[str]] = {}
         for minion, wait in waits.items():
             # Each probe starts a process. A minion that gets probes faster than it responds never finishes its job.
-            interval_s = max(PROBE_S, min(self._client.opts["timeout"], self._timeout_s(minion, first_contact_s)) / 3)
+            timeout_s = self._timeout_s(minion, first_contact_s)
+            interval_s = max(PROBE_S, min(self._client.opts["timeout"], timeout_s) / 3, timeout_s / 4)
             if wait.idle_s > (wait.probes + 1) * interval_s:
                 wait.probes += 1
                 quiet.setdefault(jids[minion], []).append(minion)

@@ -138,9 +138,12 @@ def test_busy_minion_has_no_time_limit(salt, transport):
     assert ("b", "sleeping") in waits
 
 
-@pytest.mark.parametrize(("setting", "probes"), [(5, range(25, 31)), (180, [2])])
+@pytest.mark.parametrize(
+    ("setting", "probes"), [({"timeout": 5}, range(25, 31)), ({"timeout": 180}, [2]), ({"gather_job_timeout": 35}, range(13, 16))]
+)
 def test_longer_timeout_spares_a_slow_minion_most_probes(salt, transport, setting, probes):
-    salt.opts["timeout"], salt.minions = setting, {"a": salt.working(150)}
+    salt.opts |= setting
+    salt.minions = {"a": salt.working(150)}
     assert transport.call(["a"], "test.sleep") == {"a": "done"}
     assert sum(job.function == FIND_JOB for job in salt.jobs) in probes
 
