@@ -85,6 +85,7 @@ extract = _step(extraction.offer)
 
 # A transfer has many jobs that give or take, so these do not ask for the pillar.
 expect = offer_with(_config, orders.expect)
+expect_part = offer_with(lambda: CALL, orders.expect_part)
 give = offer_with(lambda: CALL, transfer.give)
 take = offer_with(lambda: CALL, transfer.take)
 

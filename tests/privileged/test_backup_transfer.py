@@ -180,7 +180,7 @@ def deliver(request, run, network, tmp_path):
     (tmp_path / "source").write_bytes(DATA)
 
     def deliver():
-        return transfer.deliver(run, NODES, "keys", "", str(tmp_path / "source"))
+        return transfer.deliver(run, NODES, "snapshot", "", str(tmp_path / "source"))
 
     deliver.channel, deliver.received = request.param, lambda: [(tmp_path / node / "snapshot").read_bytes() for node in NODES]
     return deliver
@@ -383,11 +383,11 @@ def test_node_refuses_garbage(deliver, network, tmp_path):
 
 
 def test_controller_that_gets_the_file_later_gets_nothing_now_but_needs_the_room(deliver, run, network, tmp_path, monkeypatch):
-    assert transfer.deliver(run, NODES[:1], "keys", "", str(tmp_path / "source"), NODES[1:])
+    assert transfer.deliver(run, NODES[:1], "snapshot", "", str(tmp_path / "source"), NODES[1:])
     assert (network.files(NODES[0]), network.files(NODES[1])) == (["snapshot", "snapshot.sha256"], [])
     fill_disk(monkeypatch)
     with pytest.raises(FormulaError, match=f"{NODES[1]} has 0.7 MiB free"):
-        transfer.deliver(run, NODES[:1], "keys", "", str(tmp_path / "source"), NODES[1:])
+        transfer.deliver(run, NODES[:1], "snapshot", "", str(tmp_path / "source"), NODES[1:])
 
 
 @pytest.mark.parametrize("deliver", ["served"], indirect=True)
@@ -414,7 +414,7 @@ def test_download_that_overtakes_another_waits_for_its_turn(deliver, run, networ
     overtake(network, monkeypatch, "cp.get_file", lambda url, *_, **__: url.endswith("/second"))
     held = network.job.functions["cp.get_file"]
     network.job.functions["cp.get_file"] = lambda url, *more, **rest: (get_file if "first" in url else held)(url, *more, **rest)
-    assert transfer.deliver(run, NODES[:1], "keys", "", str(tmp_path / "source"))
+    assert transfer.deliver(run, NODES[:1], "snapshot", "", str(tmp_path / "source"))
     assert (tmp_path / NODES[0] / "snapshot").read_bytes() == DATA
     assert [len(window) // PIECE for window in network.wire] == [2, 0, 2]
 

@@ -51,13 +51,20 @@ def deliver(run, nodes, what, name, source, later=(), **_):
         raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not respond.")
     for node in nodes if what == "snapshot" else ():
         run.transport.machines[node].snapshots[name] = writes_in(source)
-    for node in nodes if what == "keys" else ():
+    return True
+
+
+def send(run, nodes, source, _):
+    """Deliver the master's part of backups."""
+    if silent := nodes.keys() - run.transport.call([*nodes], "test.ping").keys():
+        raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not respond.")
+    for node in nodes:
         with tarfile.open(source) as archive:
             run.transport.machines[node].backup_keys = json.load(archive.extractfile(backup.SIGNATURE))["content"]
     return True
 
 
-TRANSFER = {"fetch": fetch, "stream": stream, "deliver": deliver}
+TRANSFER = {"fetch": fetch, "stream": stream, "deliver": deliver, "send": send}
 
 
 def writes_in(path):

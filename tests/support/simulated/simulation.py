@@ -568,6 +568,7 @@ class Cluster:
             "k8s_controller.diagnose": self._diagnose,
             "k8s_controller.issuers": lambda node, *_, **__: self._live_settings(node)[0].get("service-account-issuer"),
             "k8s_controller.encryption": self._live_encryption,
+            "k8s_backup.expect_part": lambda node, *_: {"receiver": {}, "encryption": self._live_encryption(node)},
             "k8s_controller.move_data_aside": self._move_data_aside,
             "k8s_controller.restart_apiserver": lambda node, **_: setattr(self, "lacks_rbac", False) or "restarted",
             "file.is_link": lambda node, path, **_: bool(self.machines[node].live),

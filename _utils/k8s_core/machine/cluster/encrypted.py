@@ -14,7 +14,7 @@ from k8s_core.machine.cluster import inventory, kms
 from k8s_core.machine.generation import adoption, disk
 from k8s_core.model.backups.resources import Resource
 from k8s_core.model.config import schema
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.types import Component, ControllerConfig
 from k8s_core.model.keys import configuration
 from k8s_core.model.util.job import Job
 from k8s_core.system import pillar
@@ -46,7 +46,10 @@ WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers th
 
 def live(job: Job) -> dict[str, Any]:
     """Return what this controller's API server encrypts with; see ``k8s_encryption.live``."""
-    cfg = pillar.valid(job, fresh=True)
+    return report(pillar.valid(job, fresh=True))
+
+
+def report(cfg: ControllerConfig) -> dict[str, Any]:
     if not (api := cfg["components"].get(schema.API)):
         raise FormulaError("this controller runs no kube-apiserver")
     providers, named = configuration.flat(configured(api)), configuration.named(cfg["encryption"])

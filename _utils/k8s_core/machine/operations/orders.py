@@ -18,6 +18,7 @@ from k8s_core.machine.generation import disk
 from k8s_core.machine.operations import drill
 from k8s_core.machine.rehearsal import stamps
 from k8s_core.model.backups.results import (
+    PartReceiver,
     Payload,
     Receiver,
     SavedSnapshot,
@@ -25,9 +26,11 @@ from k8s_core.model.backups.results import (
 )
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, ControllerConfig
-from k8s_core.system import files, mounts, processes
+from k8s_core.model.util.job import Job
+from k8s_core.system import backups, files, mounts, pillar, processes
 
 NAME = re.compile(r"\d{8}T\d{6}Z")
+PART = "0" * 16  # in place of a checksum: each sealing of the part gives other bytes, so its transfer is never resumed
 LOCK = "/run/kubernetes-backup.lock"
 
 
@@ -92,14 +95,27 @@ def clear(components: Components, name: str, sha256s: Sequence[str] = ()) -> Non
 
 def expect(cfg: ControllerConfig, what: Payload, name: str, size: int, sha256: str, needed: int, spares_etcd: bool) -> Receiver:
     """Prepare to receive a file that takes ``needed`` bytes here. With ``spares_etcd``, it must leave etcd's reserve free."""
-    with exclusive(None if what == "keys" else name, flushes=False):
+    with exclusive(name, flushes=False):
         directory = transfer.directory(cfg["components"])
         transfer.sweep(directory)
         if spares_etcd:
             room.require(cfg["components"], directory, needed)
         suffix = ".gz" if what == "snapshot" else drill.ENCRYPTION
-        target = part.path(cfg["conf_dir"]) if what == "keys" else transfer.snapshot_path(cfg["components"], name) + suffix
-        return transfer.expect(target, directory, size, sha256, needed)
+        return transfer.expect(transfer.snapshot_path(cfg["components"], name) + suffix, directory, size, sha256, needed)
+
+
+def expect_part(job: Job, needed: int) -> PartReceiver:
+    """Prepare to receive the master's part of backups, which takes about ``needed`` bytes. The master has yet to seal it."""
+    cfg, encryption = pillar.valid(job, fresh=True), {}
+    with suppress(CommandExecutionError, OSError, KeyError):  # the master then describes the declared one
+        encryption = encrypted.report(cfg)
+    with exclusive(flushes=False):
+        directory = transfer.directory(cfg["components"])
+        transfer.sweep(directory)
+        path, target = transfer.partial_path(directory, PART), part.path(cfg["conf_dir"])
+        backups.require_room(directory, needed, "the transfer")
+        receiver = Receiver(offset=0, path=path, target=target, public=transfer.public_key())
+    return {"receiver": receiver, "encryption": encryption}
 
 
 def _save_own(component: Component, path: str) -> None:

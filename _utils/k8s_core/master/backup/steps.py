@@ -1,10 +1,12 @@
 """Defines the steps that take, list and prove backups."""
 
+import hashlib
 import os
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from typing import Any
 
 from k8s_core.errors import FormulaError, origin
 from k8s_core.master.backup import catalog, drill, identity, making, part, signing, transfer
@@ -21,6 +23,7 @@ from k8s_core.model.util import messages
 from k8s_core.system import archives
 
 SKIP = "backup"  # in ``rollout:ignore``
+TAR_ENTRY = 2048  # the most bytes that an archive adds to a file
 
 
 @dataclass(frozen=True)
@@ -141,10 +144,7 @@ class RefreshBackupKeys(Step):
         if run.test:
             return Result(message, run.changed, changes)
         making.require_keys(config, run.cluster)  # otherwise an outdated master would replace correct keys with wrong ones
-        with tempfile.NamedTemporaryFile() as file:
-            file.write(archives.pack(part.seal(config, encryption, master_part, part.facts(config, _live_encryption(run)))))
-            file.flush()
-            transfer.deliver(run, controllers, "keys", "", file.name)
+        _deliver_part(run, controllers, encryption, master_part)
         for controller in controllers:
             statuses[controller]["backup_keys"] = digest
         return Result(message, changes=changes, warnings=master_part.warnings)
@@ -174,10 +174,24 @@ def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
         return Result(f"Internal error of the formula: {origin(exc)}.", Outcome.FAILED)
 
 
-def _live_encryption(run: Run) -> list[configuration.Entry]:
+def _deliver_part(run: Run, controllers: list[str], encryption: identity.Encryption, master_part: part.Part) -> None:
+    """Seal the master's part and send it. The other controllers are asked, too, because it describes the encryption of all."""
+    size = sum(len(file.data) + TAR_ENTRY for file in master_part.members.values())
+    replies = run.transport.ask(run.cluster.controllers, remote.backup.expect_part(2 * size))  # the file and its window
+    receivers = replies.renamed({minion: minion for minion in controllers}).required()
+    live = _live_encryption(run, {minion: reply["encryption"] for minion, reply in replies.results.items()})
+    data = archives.pack(part.seal(run.config, encryption, master_part, part.facts(run.config, live)))
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(data)
+        file.flush()
+        states = {minion: reply["receiver"] for minion, reply in receivers.items()}
+        transfer.send(run, states, file.name, hashlib.sha256(data).hexdigest())
+
+
+def _live_encryption(run: Run, reports: Mapping[str, Any]) -> list[configuration.Entry]:
     """Return the encryption providers that any controller reads with. Ignore reports with keys that the master does not know."""
     names, entries = material.key_names(run.config), list[configuration.Entry]()
-    for controller, live in run.transport.ask(run.cluster.controllers, remote.controller.encryption()).results.items():
+    for controller, live in reports.items():
         is_plausible = not configuration.judged({controller: live}, names)
         if is_plausible and live["providers"] != configuration.flat(run.config["encryption"]):
             entries = configuration.reading_also(entries, live["providers"])

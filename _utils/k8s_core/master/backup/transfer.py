@@ -30,6 +30,7 @@ from k8s_core.model.backups.results import (
     Offer,
     Parcel,
     Payload,
+    Receiver,
     WindowRequest,
 )
 from k8s_core.model.backups.sealed import PIECE
@@ -246,7 +247,13 @@ def deliver(
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
     room = size + min(size, DOWNLOADS * SERVED_WINDOW) + unpacked
     states = orders.ask(run.transport, [*minions, *later], remote.backup.expect(what, name, size, sha256, room, spares_etcd))
-    offsets = {minion: int(states[minion]["offset"]) // PIECE * PIECE for minion in minions if states[minion]["offset"] < size}
+    return send(run, {minion: states[minion] for minion in minions}, source, sha256)
+
+
+def send(run: Run, states: dict[str, Receiver], source: str, sha256: str) -> bool:
+    """Send a file to controllers that expect it, and return whether any lacked it."""
+    size = os.path.getsize(source)
+    offsets = {minion: int(state["offset"]) // PIECE * PIECE for minion, state in states.items() if state["offset"] < size}
     if not offsets:
         return False
     offset = min(offsets.values())

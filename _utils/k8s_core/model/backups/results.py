@@ -1,10 +1,10 @@
 """This module defines what the master and a controller tell each other in a backup, a drill, an extraction or a transfer."""
 
-from typing import Literal, TypedDict
+from typing import Any, Literal, TypedDict
 
 from k8s_core.model.keys import configuration
 
-Payload = Literal["snapshot", "encryption", "keys"]  # ``keys`` is the master's part of backups
+Payload = Literal["snapshot", "encryption"]
 Scan = Literal["never", "without majority", "always"]  # when the members of a large etcd hash all their data
 
 
@@ -67,6 +67,13 @@ class Receiver(TypedDict):
     path: str
     target: str
     public: str
+
+
+class PartReceiver(TypedDict):
+    """Tells where a controller receives the master's part of backups, and the encryption that the part has to describe."""
+
+    receiver: Receiver
+    encryption: dict[str, Any]  # see ``k8s_encryption.live``; {} if that is not known
 
 
 class Parcel(TypedDict):
