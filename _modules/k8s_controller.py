@@ -48,6 +48,7 @@ def survey(
     test: bool = True,
     wait: bool = False,
     pending: bool = False,
+    defaults: dict[str, dict[str, Any]] | None = None,
 ) -> ControllerStatus:
     """
     Validate this controller's configuration, and return what runs here and what a rollout would have to do.
@@ -65,8 +66,10 @@ def survey(
         True: unless ``test``, first wait for running state jobs (default False).
     pending
         True: also name what a rollout would change here (default False).
+    defaults
+        The formula's defaults as the master has just read them, by Salt environment (default: read them from the file server).
     """
-    return inspection.survey(CALL, known, lost, compare, test, pending, wait)
+    return inspection.survey(CALL, known, lost, compare, test, pending, wait, defaults)
 
 
 @offer

@@ -10,6 +10,7 @@ from k8s_core.machine.report import health
 from k8s_core.model.config.sections import Endpoint
 from k8s_core.model.config.types import Components
 from k8s_core.model.controllers.causes import Cause
+from k8s_core.system import deployed, pillar
 from k8s_core.system.loader import JOB, Outcome, state
 from k8s_core.system.pki import expiry
 
@@ -46,10 +47,8 @@ def ready(
     The members of a managed etcd must match the pillar, be voting members, and hold the same data. The servers of an external
     etcd must belong to one cluster. A lasting problem of this kind fails a test run, too.
 
-    For the record of a rollout, the result also has ``certificates``, in the format of ``k8s_certificate.expiry``.
-
-    The result tells, for the record of a rollout, how long the certificates last (``certificates``, as
-    ``k8s_certificate.expiry`` returns it).
+    For the record of a rollout, the result also has ``certificates``, in the format of ``k8s_certificate.expiry``. In a deploy,
+    ``is_kept`` tells whether this controller has stored the whole configuration already.
 
     .. code-block:: yaml
 
@@ -67,4 +66,5 @@ def ready(
     is_healthy = not findings and all(check.ok for check in checks.values())
     lasting = [finding for finding in findings if not (members_changed_before and finding.cause is Cause.MEMBERS)]
     result = is_healthy or (False if any(map(consensus.is_persistent, lasting)) else unwell)
-    return {"result": result, "certificates": expiry.expiry(components), "comment": "\n".join(lines)}
+    kept = {"is_kept": pillar.is_kept(JOB)} if deployed.pinned(JOB) else {}  # which saves the master's deploy a job
+    return {"result": result, "certificates": expiry.expiry(components), "comment": "\n".join(lines), **kept}

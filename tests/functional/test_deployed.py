@@ -19,6 +19,7 @@ from k8s_core.machine.generation import disk as generations
 from k8s_core.machine.generation import service
 from k8s_core.machine.probe import gate, triage
 from k8s_core.machine.rehearsal import steps
+from k8s_core.machine.report import health
 from k8s_core.machine.rollout import connections
 from k8s_core.model.config import pillar_copy
 from k8s_core.model.config.schema import API, PILLAR
@@ -376,6 +377,28 @@ def test_pinned_pillar_is_private_and_not_yet_deployed(controller):
     assert controller.survey(PINNING)["is_kept"]
     assert (controller.directory / f"{deployed.PINNED}.json").stat().st_mode & 0o777 == 0o600
     assert controller.apply(**{VIEW: DEPLOYED}).changes == {}
+
+
+@pytest.mark.parametrize("view", [PINNING, {"source": "pillar"}], ids=["deploy", "plan"])
+@pytest.mark.parametrize(("saltenv", "is_fetched"), [("base", False), ("other", True)])
+def test_survey_takes_the_masters_defaults_of_its_own_environment(controller, view, saltenv, is_fetched):
+    text = controller.minion.modules["cp.get_file_str"](salt_minion.DEFAULTS)
+    fetch = controller.minion.fake("cp.get_file_str", return_value=text)
+    status = controller.survey(view, defaults={saltenv: yaml.safe_load(text)})
+    assert (status["errors"], fetch.called) == ([], is_fetched)
+
+
+def test_health_check_of_a_deploy_tells_whether_the_configuration_is_stored(controller):
+    def is_kept():
+        (state,) = controller.states("health", **{VIEW: PINNING})
+        return controller.minion.compiler.states["k8s_health.ready"]("health", state["components"])["is_kept"]
+
+    controller.minion.fake(health.wait, return_value=({}, []))
+    controller.edit(FLAG)
+    controller.survey(PINNING)
+    assert is_kept() is False
+    controller.call("k8s_controller.keep", view=PINNING)
+    assert is_kept() is True
 
 
 @pytest.mark.parametrize("other", [None, {"source": "pillar", "run": "second"}], ids=["no pin", "pin of another deploy"])

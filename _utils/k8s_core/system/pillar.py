@@ -85,9 +85,9 @@ def is_assumed(job: Job, component: str) -> bool:
     return deployed.view(job)["source"] == "deployed" and component not in deployed.of_job(job, job.pillar)
 
 
-def pin(job: Job, present: Mapping[str, Any], facts: UsedPillar) -> None:
-    """Keep the present pillar for the rest of this deploy. Raises FormulaError."""
-    deployed.pin(job, pillar_copy.of(present, _defaults(job)), facts)
+def pin(job: Job, present: Mapping[str, Any], facts: UsedPillar, defaults: dict[str, Any] | None = None) -> None:
+    """Keep the present pillar for the rest of this deploy. ``defaults`` is as for ``load``. Raises FormulaError."""
+    deployed.pin(job, pillar_copy.of(present, _defaults(job) if defaults is None else _checked(defaults)), facts)
 
 
 def is_kept(job: Job) -> bool:

@@ -1,5 +1,6 @@
 """Build a controller's response to the survey. The types are in ``model.controllers.status``."""
 
+import glob
 import json
 import os
 from collections.abc import Collection, Mapping
@@ -53,6 +54,7 @@ def survey(
     test: bool,
     pending: bool = False,
     wait: bool = False,
+    defaults: Mapping[str, dict[str, Any]] | None = None,
 ) -> ControllerStatus:
     """Return this controller's status. ``survey`` in ``_modules/k8s_controller.py`` documents the arguments."""
     code = synced.installed(job.opts["extension_modules"])
@@ -63,6 +65,7 @@ def survey(
         "saltenv": salt_minion.saltenv(job),
         "errors": job.functions["k8s_salt.errors"](),
     }
+    own_defaults = (defaults or {}).get(status["saltenv"])
     try:
         present = salt_minion.opened(job, salt_minion.refresh(job))
     except ConfigError as exc:
@@ -77,12 +80,12 @@ def survey(
         status["pillar"] = pillar.used(job, present)
     try:
         if "run" in deployed.view(job) and not deployed.pinned(job):
-            pillar.pin(job, present, status["pillar"])
+            pillar.pin(job, present, status["pillar"], own_defaults)
     except FormulaError as exc:
         return {**status, "errors": [*status["errors"], str(exc)]}
     if wait and not test:  # after the pillar is pinned, because this may take long
         wait_for_state_runs(job)
-    loaded = pillar.load(job, pillar=present)
+    loaded = pillar.load(job, own_defaults, pillar=present)
     if "errors" in loaded:
         is_unrendered = ERRORS in present and "pillar" not in status
         return {**status, "errors": status["errors"] + loaded["errors"], "unrendered": is_unrendered}
@@ -164,7 +167,8 @@ def _risks(config: ControllerConfig, is_serving: bool) -> list[str]:
 
 def wait_for_state_runs(job: Job) -> None:
     """Wait for other state runs. A highstate, or the last step of a killed run, may be restarting what the survey reports."""
-    waiting.until(lambda: not job.functions["saltutil.is_running"]("state.*"), STATE_RUN_S, 1)
+    if len(glob.glob("proc/*", root_dir=job.opts["cachedir"])) != 1:  # a job that is alone need not import Salt's saltutil
+        waiting.until(lambda: not job.functions["saltutil.is_running"]("state.*"), STATE_RUN_S, 1)
 
 
 def _components(config: ControllerConfig) -> ControllerStatus:

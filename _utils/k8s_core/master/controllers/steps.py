@@ -61,7 +61,12 @@ class Survey(Step):
         state = cluster.read(directory)
         compare = self.compare.pillar() if self.compare else None
         known = bootstrap.traces(state) if self.members else None
-        question = remote.controller.survey(known=known, compare=compare, test=run.test, wait=self.required, pending=self.pending)
+        # New controllers fetch the defaults, which shows that the running salt-master serves the formula.
+        formula, is_spared = run.declaration.formula, state and run.transport.view["source"] == "pillar"
+        defaults = {formula.saltenv: formula.defaults} if is_spared else None
+        question = remote.controller.survey(
+            known=known, compare=compare, test=run.test, wait=self.required, pending=self.pending, defaults=defaults
+        )
         run.cluster = survey.gather(run, config["controllers"], state, question, bare=not state)
         if basis.catch_up(run):
             return self.execute(run)
@@ -147,6 +152,8 @@ class CheckHealth(Apply):
             for state in result.states(response).values():
                 if isinstance(state.get("certificates"), dict):
                     run.health[minion] = {"serving": True, "certificates": state["certificates"]}
+                if state.get("is_kept") is True and minion in run.cluster.controllers:
+                    run.cluster.controllers[minion]["is_kept"] = True
         return verdict
 
 

@@ -153,3 +153,18 @@ def test_only_changed_nodes_are_asked_for_their_health(new_run, minions, respond
     health.complete(run)
     assert minions.targets("k8s_controller.health") == [[*responses]]
     assert {node: health["serving"] for node, health in run.health.items()} == {"controller-1": False, "controller-3": True}
+
+
+@pytest.mark.parametrize(
+    ("mark", "source", "is_sent"),
+    [({"state": "founded"}, "pillar", True), ({}, "pillar", False), ({"state": "founded"}, "deployed", False)],
+)
+def test_survey_by_the_pillar_brings_the_defaults_to_a_cluster(
+    new_run, minions, node_status, installs, monkeypatch, mark, source, is_sent
+):
+    run, sent = new_run(), []
+    minions.functions[SURVEY] = lambda node, defaults=None, **_: sent.append(defaults) or node_status(node)
+    monkeypatch.setattr("k8s_core.master.state.cluster.read", lambda directory: mark)
+    run.transport.view, formula = {"source": source}, run.declaration.formula
+    Survey(required=False).execute(run)
+    assert sent == [{formula.saltenv: formula.defaults} if is_sent else None] * len(NODES)
