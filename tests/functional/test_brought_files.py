@@ -17,6 +17,7 @@ from k8s_core.master.nodes.manual import PrepareWorker
 from k8s_core.master.pki import eviction, rotation
 from k8s_core.model.pki import contents, pem
 from k8s_core.model.runs.request import WorkerArguments
+from k8s_core.model.util import encoding
 from k8s_core.system.pki import expiry, issue, kubeconfig
 
 PREPARE_WORKER = PrepareWorker("Prepare", WorkerArguments("worker-1", "10.8.0.201", ""))
@@ -197,18 +198,23 @@ def test_policy_arrives_or_its_encoding_is_named(master, saved):
     ret = master.apply(OWN)
     if data == POLICY.encode("latin-1"):
         assert ret.comment.startswith(f"{master.root}/brought/own: line 3 is not UTF-8")
-    elif data == POLICY.replace("\n", "\r").encode():
-        assert ret.comment.startswith(f"{master.root}/brought/own: ") and "CR" in ret.comment
     else:
         assert master.share("own").replace("\r\n", "\n") == POLICY
 
 
 @pytest.mark.parametrize(
-    "text", [TOKENS.replace("\n", "\r"), BLOCK + BOM + BLOCK, BLOCK.strip() + BLOCK, BLOCK.replace("\n", "\r")]
+    ("text", "clean"),
+    [
+        (TOKENS.replace("\n", "\r"), TOKENS),
+        (BLOCK + BOM + BLOCK, 2 * BLOCK),
+        (BLOCK.strip() + BLOCK, 2 * BLOCK),
+        (BLOCK.replace("\n", "\r"), BLOCK),
+    ],
 )
-def test_file_of_unknown_use_that_go_would_misread_is_refused(text):
+def test_file_of_unknown_use_that_go_would_misread_is_refused_unless_it_was_brought(text, clean):
     with pytest.raises(FormulaError):
         contents.select(text, ())
+    assert contents.select(encoding.decode(encoding.migrated(text)), ()) == clean
 
 
 @pytest.mark.parametrize("text", [POLICY, TOKENS.replace("\n", "\r\n"), "token\r", f"Bag Attributes\n{BLOCK}"])

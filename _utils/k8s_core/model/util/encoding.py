@@ -1,10 +1,12 @@
 """This module turns bytes into text, which is UTF-8."""
 
 import json
+import re
 
 from k8s_core.errors import FormulaError
 
 BOM = "\ufeff"
+JOINT = re.compile(r"^(-----END [A-Z0-9 ]+-----)(?=-----BEGIN )", re.M)
 HAS_NUL = "it has NUL characters, as UTF-16 or a binary file does. Save it as UTF-8"
 
 
@@ -29,15 +31,20 @@ def migrated(content: bytes | str) -> bytes:
     """
     Return a stored key or brought file as UTF-8, or unchanged if it is no text.
 
-    Up to 1.3.0, these could be UTF-16 or UTF-32, or have Latin-1 around PEM blocks, and backups still have such files.
+    Up to 1.3.0, these could be UTF-16 or UTF-32, end their lines with CR alone, or have Latin-1 around PEM blocks and no line
+    break between them. Backups still have such files.
     """
     data = _bytes(content)
     codec = json.detect_encoding(data)
     text = data.decode(codec, "replace")
     is_intact = "\ufffd" not in text
-    if codec.startswith("utf-8"):
-        return data if is_intact or "-----BEGIN " not in text else plain(text).encode()
-    return plain(text).encode() if is_intact and "".join(text.split()).isprintable() else data
+    if not codec.startswith("utf-8"):
+        return plain(text).encode() if is_intact and "".join(text.split()).isprintable() else data
+    if not is_intact and "-----BEGIN " not in text:
+        return data
+    if not is_intact or ("\r" in text.rstrip() and "\n" not in text.rstrip()):
+        text = plain(text)
+    return JOINT.sub(r"\1\n", text.replace(f"{BOM}-----BEGIN ", "-----BEGIN ")).encode()
 
 
 def _bytes(content: bytes | str) -> bytes:
