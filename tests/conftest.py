@@ -6,11 +6,13 @@ Salt's loader, renderers and state compiler are real. Whatever would need a node
 is replaced with ``Minion.fake`` or monkeypatch, so these tests prove nothing about those programs: tests/system does.
 """
 
+import collections
 import copy
 import functools
 import gc
 import http.server
 import importlib
+import itertools
 import logging
 import os
 import pkgutil
@@ -133,9 +135,11 @@ def pytest_runtest_protocol(item):
 def tmp_path_factory(tmp_path_factory, pytestconfig):
     """Directories in which every account can write its notes: what was fetched is not run as root."""
     base, make = tmp_path_factory.getbasetemp(), tmp_path_factory.mktemp
+    numbers = collections.defaultdict(itertools.count)
 
-    def mktemp(*words, **options):
-        directory = make(*words, **options)
+    def mktemp(basename, numbered=True):
+        names = (f"{basename}{number}" for number in numbers[basename])  # pytest would list all earlier ones each time
+        directory = make(next(name for name in names if not (base / name).exists()) if numbered else basename, numbered=False)
         directory.chmod(0o1777)
         return directory
 
@@ -163,9 +167,10 @@ def _read_once():
 
 @pytest.fixture(autouse=True)
 def _log_level(request):
-    """Record Salt's debug messages only for tests that read the log. They can take longer than what they describe."""
-    logging.root.setLevel(logging.NOTSET if "caplog" in request.fixturenames else logging.INFO)
-    logging.getLogger(k8s_core.__name__).setLevel(logging.NOTSET if "caplog" in request.fixturenames else logging.DEBUG)
+    """Record debug messages only for tests that read the log. They can take longer than what they describe."""
+    level = logging.NOTSET if "caplog" in request.fixturenames else logging.INFO
+    if logging.root.level != level:  # setting it visits each of Salt's many loggers
+        logging.root.setLevel(level)
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -1,10 +1,13 @@
 """Loads the checkout with Salt's own loader and state compiler, as a minion does, but without a daemon."""
 
 import copy
+import functools
 import inspect
 import itertools
 import shutil
 import sys
+import tempfile
+from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
@@ -22,6 +25,15 @@ from tests.support import ROOT
 NUMBERS = itertools.count()
 GRAINS = {"os": "Debian", "os_family": "Debian", "kernel": "Linux", "cpuarch": "x86_64", "osarch": "amd64", "init": "systemd"}
 CORE_FAKES = {}  # {fake: the function of the core that it has replaced}
+
+
+@functools.cache
+def _served():
+    """Return a directory with links to the formula. Salt walks its file root again and again, and a checkout has much else."""
+    directory = tempfile.TemporaryDirectory(prefix="kc-formula-")
+    for part in ("kubernetes_controller", "_modules", "_pillar", "_runners", "_states", "_utils"):
+        Path(directory.name, part).symlink_to(ROOT / part)
+    return directory
 
 
 def fake_in_core(function, **behaviour):
@@ -65,7 +77,7 @@ class Minion:
             "id": f"{name}_master" if master else name,
             "root_dir": str(directory / "salt"),
             "file_client": "local",
-            "file_roots": {"base": [str(ROOT), *map(str, file_roots)]},
+            "file_roots": {"base": [_served().name, *map(str, file_roots)]},
             "pillar_roots": {"base": []},
             "module_dirs": [str(ROOT / "_modules")] if synced else [],
             "states_dirs": [str(ROOT / "_states")] if synced else [],
