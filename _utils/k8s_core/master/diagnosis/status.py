@@ -3,7 +3,6 @@
 import concurrent.futures
 import itertools
 import math
-import re
 import time
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -182,12 +181,13 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
-        overview["notes"] += [*node_findings.notes(run.nodes, dns, manages_dns), *pod_network.notes(run, restricted or [])]
+        if dns and not manages_dns and not any(map(operation.blocks_rollouts, unfinished)):  # its advice is a deploy
+            overview["notes"] += node_findings.missing_dns(run.nodes, dns)
+        overview["notes"] += [*node_findings.notes(run.nodes), *pod_network.notes(run, restricted or [])]
         if unjudged:
             overview["notes"].append(
                 f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."
             )
-        overview["notes"] = [note for note in overview["notes"] if not _advises_refused_command(note, unfinished)]
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
 
@@ -264,11 +264,6 @@ def with_operations(problems: list[Problem], unfinished: list[Operation], held: 
         elif not {*problem["nodes"]} <= {*held}:
             others.append(problem | {"next": first[0]["next"]})
     return [*unreachable, *first, *others, *last]
-
-
-def _advises_refused_command(note: str, unfinished: list[Operation]) -> bool:
-    """Tell whether a note quotes a command that cannot run until an operation is finished. A note can wait until then."""
-    return any(operation.refuses(entry, command) for entry in unfinished for command in re.findall("`([^`]+)`", note))
 
 
 def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterator[str]:

@@ -74,12 +74,16 @@ def of_dns(inventory: Inventory, dns: Dns, is_managed: bool) -> Iterator[Finding
         yield Finding(Cause.DNS, detail, f"{subject} -n {dns['namespace']}", command=cure)
 
 
-def notes(inventory: Inventory, dns: Dns | None, manages_dns: bool = False) -> Iterator[str]:
-    """Yield what the operator should know about the nodes, although it is no problem."""
-    declared = [(node.name, node.target, node.machine) for node in inventory if node.target and node.machine]
-    if dns and not (dns["name"] or manages_dns) and any(node.is_ready for node in inventory):
+def missing_dns(inventory: Inventory, dns: Dns) -> Iterator[str]:
+    """Yield a note if pods can run, but nothing has the address of their DNS server."""
+    if not dns["name"] and any(node.is_ready for node in inventory):
         advice = f"To install CoreDNS, set {coredns.KEY}:managed (docs/dns.md), and run `salt-run k8s_rollout.deploy`."
         yield f"No Service has the address {dns['address']}, so pods resolve no names. {advice}"
+
+
+def notes(inventory: Inventory) -> Iterator[str]:
+    """Yield what the operator should know about the nodes, although it is no problem."""
+    declared = [(node.name, node.target, node.machine) for node in inventory if node.target and node.machine]
     if names := [name for name, target, machine in declared if target.runtime_version(machine).startswith("1.")]:
         yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
     yield from by_reason(remarks(inventory))
