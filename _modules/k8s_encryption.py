@@ -1,17 +1,16 @@
 """This module reports on encryption at rest: the live configuration, and the objects that are still under an old key."""
 
-from typing import Any
-
 import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.machine.cluster import encrypted
 from k8s_core.model.config.types import Component
+from k8s_core.model.keys.configuration import LiveEncryption
 from k8s_core.system import pillar
 from k8s_core.system.loader import CALL
 
 
-def live() -> dict[str, Any]:
+def live() -> LiveEncryption:
     """
     Return how this controller's API server encrypts data at rest. The result has ``serves`` (bool), ``providers`` ({resource:
     list of pairs}), ``elsewhere`` (the resources stored in a separate etcd, including wildcards) and ``declared`` (the

@@ -47,7 +47,7 @@ JSON_SOURCES = {
     "progress event": [f"{CORE}/machine/clients/progress.py:tell"],
     "k8s_certificate.expiry": [f"{CORE}/system/pki/expiry.py:Expiry"],
     "k8s_csr.sign": ["_runners/k8s_csr.py:sign"],
-    "k8s_encryption.live": [f"{CORE}/machine/cluster/encrypted.py:live"],
+    "k8s_encryption.live": [f"{CORE}/model/keys/configuration.py:LiveEncryption"],
     "k8s_etcd.members": [f"{CORE}/machine/report/health.py:of_members"],
     "k8s_etcd.members.members": [f"{CORE}/model/etcd/types.py:Member"],
     "k8s_health.status": [

@@ -3,7 +3,6 @@
 import time
 import urllib.parse
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
@@ -44,12 +43,12 @@ BUILT_IN = frozenset(
 WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers that are compiled in, stored as custom ones are
 
 
-def live(job: Job) -> dict[str, Any]:
+def live(job: Job) -> configuration.LiveEncryption:
     """Return what this controller's API server encrypts with; see ``k8s_encryption.live``."""
     return report(pillar.valid(job, fresh=True))
 
 
-def report(cfg: ControllerConfig) -> dict[str, Any]:
+def report(cfg: ControllerConfig) -> configuration.LiveEncryption:
     if not (api := cfg["components"].get(schema.API)):
         raise FormulaError("this controller runs no kube-apiserver")
     providers, named = configuration.flat(configured(api)), configuration.named(cfg["encryption"])

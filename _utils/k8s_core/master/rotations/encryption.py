@@ -174,7 +174,7 @@ def _prepare(run: Run) -> Iterator[Step]:
     run.keep(KeyChange(stages, writing, replaced))
 
 
-def implausible(config: Config, live: dict[str, Any]) -> list[str]:
+def implausible(config: Config, live: dict[str, configuration.LiveEncryption]) -> list[str]:
     """Return why the controllers' responses to ``k8s_encryption.live`` are no basis for a rotation."""
     return configuration.judged(live, material.key_names(config)) or configuration.differing(config["encryption"], live)
 

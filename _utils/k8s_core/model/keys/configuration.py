@@ -2,8 +2,8 @@
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterable
-from typing import Any
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Any, TypedDict
 
 import yaml
 
@@ -18,6 +18,15 @@ Pair = list[str]  # a provider's kind and a key's name; for a provider without k
 Pairs = dict[str, list[Pair]]  # by resource; the first pair encrypts new writes
 Identity = tuple[str, str, str]  # the kind, name and API version of a key or KMS
 Entry = EncryptionRule  # one entry in the ``resources`` of an EncryptionConfiguration
+
+
+class LiveEncryption(TypedDict):
+    """Holds how a controller's API server encrypts. ``k8s_encryption.live`` describes the fields."""
+
+    serves: bool
+    providers: Pairs
+    elsewhere: list[str]
+    declared: dict[str, list[str]]
 
 
 def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str] = ()) -> dict[str, Any]:
@@ -64,7 +73,7 @@ def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str
     return {"steps": steps, "fault": ""}
 
 
-def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
+def judged(responses: Mapping[str, object], names: Collection[str]) -> list[str]:
     """
     Return an error for each controller whose response to ``k8s_encryption.live`` is implausible: it may be an attacker's.
 
@@ -104,7 +113,7 @@ def named(entries: list[Entry]) -> dict[str, list[str]]:
     }
 
 
-def differing(declared: list[Entry], responses: dict[str, Any]) -> list[str]:
+def differing(declared: list[Entry], responses: Mapping[str, LiveEncryption]) -> list[str]:
     """Return an error if ``encryption`` in a controller's pillar differs from the master's, which a rotation follows."""
     desired = named(declared)
     controllers = [controller for controller, response in responses.items() if response.get("declared", desired) != desired]

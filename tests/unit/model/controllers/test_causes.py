@@ -207,11 +207,13 @@ def test_repair_touches_nothing(nodes, confirm, outcome):
 
 
 @pytest.mark.parametrize("cause", causes.BROKEN_MEMBER)
-def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
+def test_repair_warns_of_writes_that_only_the_member_has(cause):
     (preview,) = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
     steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, test=True), problems(c3=[cause]))
     (move,) = [step for step in steps if isinstance(step, MoveDataAside)]
-    (warning,) = move.describe(new_run(), ["/var/lib/etcd.before-repair-1"]).warnings
+    (warning,) = move.repair(
+        Mock(config={"rollout": {"replace": []}}, call=lambda *_: ["/var/lib/etcd.before-repair-1"])
+    ).warnings
     for text in (preview.result.message, warning):
         assert "/var/lib/etcd.before-repair-" in text
         assert ("only this member accepted" in text) is (cause is not Cause.MEMBER_DAMAGED)
