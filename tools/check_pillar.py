@@ -19,8 +19,6 @@ import salt.utils.yaml
 from k8s_core.errors import ConfigError
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import resolve
-from k8s_core.model.config.advice import registry_advice
-from k8s_core.model.config.advice.notes import unaccepted
 from k8s_core.model.config.derive import downloads, runtime, workers
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.parse.clusters import CLUSTERS
@@ -214,8 +212,6 @@ def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str,
     """Check the master, with Salt's default settings, and each controller as a new machine. Raises ConfigError."""
     cfg = resolve.resolve(defaults, declared)
     findings = Findings(schedules.errors(cfg) + consistency.served(cfg, FILE_ROOTS), [*_absent_keys(cfg, pillar)])
-    if not findings.errors:
-        findings.notes += unaccepted(cfg, schedules.notes(cfg))
     pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
     _check_nodes(cfg, arch, pillar, findings)
@@ -225,7 +221,7 @@ def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str,
         own = resolve.resolve(defaults, declared, node)
         mirrors = {row["mirror_key"]: error for row in own["downloads"] if (error := mirror.untrusted(row))}
         findings.errors += [*predictions.errors(own), *mirrors.values()]
-        findings.notes += [*own["notes"], *unaccepted(own, predictions.notes(own))]
+        findings.notes += own["notes"]
     return findings
 
 
@@ -256,8 +252,6 @@ def _check_nodes(cfg: Config, arch: str, pillar: Mapping[str, Any], findings: Fi
                 findings.notes.append(f"{key}:pillar: these files have no such key. The master's own pillar needs it.")
             elif not str(value).startswith(ENCRYPTED):
                 findings.errors.append(f"{key}: {error}")
-        notes = registry_advice.authorities(settings, secrets)
-        findings.notes += unaccepted(cfg, (f"{workers.key(cfg, pool, *path)}: {note}" for path, note in notes))
 
 
 def _check_manifests(cfg: Config, pillar: Mapping[str, Any], served: Sequence[Path], findings: Findings) -> None:

@@ -6,10 +6,7 @@ import os
 from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
-import salt.cache
-import salt.utils.data
 import salt.utils.yaml
-import salt.version
 
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model.config import assumed, pillar_copy, resolve

@@ -9,8 +9,6 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 import salt.cache
-import salt.utils.data
-import salt.utils.yaml
 import salt.version
 
 from k8s_core.model.config.parse import pillar_parts

@@ -3,7 +3,6 @@
 import functools
 import itertools
 import time
-from collections.abc import Iterator
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.derive.schedule import UNIT
@@ -47,13 +46,3 @@ def longest_gap_h(schedule: str) -> int:
     """Return the longest time between two of the next runs, in whole hours; 0 for a single run, or without systemd."""
     times = calendar.occurrences(schedule, time.time(), RUNS) if calendar.is_available() else []
     return int(max((later - earlier for earlier, later in itertools.pairwise(times)), default=0) // 3600)
-
-
-def notes(cfg: Shared) -> Iterator[str]:
-    """Yield a note if ``backups:max_age_h`` is too short for the schedule, which must be valid."""
-    schedule, limit_h = cfg["backups"]["schedule"], cfg["backups"]["max_age_h"]
-    if schedule and limit_h and limit_h <= (gap_h := longest_gap_h(schedule)):
-        yield (
-            f"{PILLAR}:backups:max_age_h: {limit_h}, but the schedule leaves up to {gap_h} hours between backups, so health "
-            "would fail before each. Remove it: the age then follows from the schedule."
-        )

@@ -275,7 +275,6 @@ def test_minion_id_that_yaml_changes_gets_a_note(check):
 
 def test_schedule_is_checked_on_this_machine(check, monkeypatch):
     monkeypatch.setattr(calendar, "is_available", lambda: True)
-    assert "max_age_h: 12" in check({"p.sls": f"{GOOD}  backups: {{max_age_h: 12}}\n"})[1]
     monkeypatch.setattr(calendar, "occurrences", lambda *_: [])
     status, output = check({"p.sls": f"{GOOD}  backups: {{schedule: '2020-01-01'}}\n"})
     assert status == 1 and f"error: {KEY}:backups:schedule: " in output
@@ -290,16 +289,6 @@ def test_schedule_is_checked_on_this_machine(check, monkeypatch):
         ("pki: {directory: /srv/salt/pki}", "error: KEY:pki:directory: Salt serves"),
         ("admin: {kubeconfig: /srv/salt/admin.conf}", "error: KEY:admin:kubeconfig: Salt serves"),
         ("apiserver: {settings: {authorization-config: /etc/a.yaml}}", "error: KEY:apiserver:settings:authorization-mode: "),
-        (
-            "apiserver: {settings: {audit-log-path: /var/log/kubernetes/audit/a.log}}",
-            "note: KEY:apiserver:settings:audit-log-path: ",
-        ),
-        (
-            "apiserver: {settings: {audit-policy-file: /etc/kubernetes/a.yaml}}",
-            "note: KEY:apiserver:settings:audit-policy-file: ",
-        ),
-        ("scheduler: {config: {clientConnection: {kubeconfig: /root/a}}}", "note: KEY:scheduler:files:scheduler.yaml: "),
-        ("apiserver: {port: 443}", "note: KEY:apiserver:port: "),
         ("apiserver: {files: {a: {pillar: 'secrets:a'}}}", "note: KEY:apiserver:files:a:pillar: "),
     ],
 )

@@ -10,7 +10,6 @@ from typing import Any, TypedDict
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.machine.generation import build, disk, script
 from k8s_core.model.config import schema
-from k8s_core.model.config.advice import control_files
 from k8s_core.model.config.derive import election
 from k8s_core.model.config.parse import fields
 from k8s_core.model.config.types import Component, Settings
@@ -119,7 +118,7 @@ def _ignored_fields(component: Component, directory: str, settings: Settings) ->
     key = f"{schema.PILLAR}:{component['key']}:files:{name}" if file else pillar_key(component, POLICY_FLAG)
     errors, warnings = [], []
     for path in node_check.unknown_fields(output):
-        text = f"{key}: {':'.join(path)}: {fields.unknown(control_files.POLICY, path, title(component))}"
+        text = f"{key}: {':'.join(path)}: {fields.unknown(fields.POLICY, path, title(component))}"
         if live and not fields.has(before, path) and "unknown-fields" not in component["ignore"]:
             errors.append(f"{text} The audit log would not be as declared. {messages.override('unknown-fields')}")
         elif not fields.has(election.parsed(file.get("yaml", file.get("text"))), path):

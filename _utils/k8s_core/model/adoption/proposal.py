@@ -25,7 +25,6 @@ from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.parse.merge import nested
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
 from k8s_core.model.config.types import ControllerConfig
-from k8s_core.model.config.validate import predictions
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
 from k8s_core.model.util.messages import grouped
@@ -129,7 +128,7 @@ def _completed(entries: Entries, inspections: Mapping[str, Inspection], proposal
     timeouts = {tuple(key.split(":")): seconds for key, seconds in pillar_notes.short_timeouts(config).items()}
     entries = entries | dns.entries | timeouts
     config = configuration(defaults, nested(entries), *first)
-    notes = [*config["notes"], *predictions.notes(config)]
+    notes = config["notes"]
     proposal.notes += [*dns.notes, *(f"{note} (With accepted_notes, no command repeats this.)" for note in notes)]
     return entries | {("accepted_notes",): sorted({*map(pillar_notes.key_of, notes)})} if notes else entries
 

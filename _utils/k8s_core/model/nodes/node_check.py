@@ -84,7 +84,7 @@ def of_kubernetes(file: str, declared: str, status: int, output: str, is_complet
 def _field(file: str, document: object, error: str) -> Sequence[str]:
     """Return the path of the declared field that an error is about. Go's error for an invalid duration names no field."""
     if error.startswith("time: "):
-        return next((path for path, problem in fields.problems(file, document) if "duration" in problem), ())
+        return next(iter(fields.invalid_durations(file, document)), ())
     keys = {str(key).lower(): str(key) for key in document} if isinstance(document, Mapping) else {}
     words = re.findall(r"\w+", error.lower().replace("feature gate:", "featuregates").replace("clustercidrs", "clustercidr"))
     return [keys[word] for word in words if word in keys][:1]

@@ -17,7 +17,6 @@ from k8s_core.model.adoption import inspection, proposal
 from k8s_core.model.config import resolve
 from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.config.validate import predictions
 from tests.support import ROOT
 from tests.support.nodes import ansible_role
 from tests.support.nodes.foreign import SECRET
@@ -334,8 +333,8 @@ def test_spellings_that_only_kubernetes_takes(cluster):
 
 def test_privileged_port_gets_its_capability(cluster):
     change(cluster, API, {"secure-port": "443"})
-    proposed = propose(cluster)
-    assert [*predictions.notes(proposal.configuration(DEFAULTS, proposed.pillar, NODES[0].name, NODES[0].address))] == []
+    service = propose(cluster).pillar["apiserver"]["unit"]["Service"]
+    assert "CAP_NET_BIND_SERVICE" in str(service["AmbientCapabilities"])
 
 
 def test_what_depends_on_the_predecessors_is_named(cluster):
@@ -460,7 +459,7 @@ def test_each_directive_is_accounted_for(cluster):
         (API, {"authentication-config": "/login"}, ["apiserver:files:authentication.yaml:yaml:anonymous"]),
         (API, {"enable-admission-plugins": None}, ["apiserver:settings:enable-admission-plugins"]),
         (MANAGER, {"cluster-cidr": "10.8.0.0/16"}, ["cluster:pod_cidr"]),
-        (MANAGER, {"flex-volume-plugin-dir": "/etc/kubernetes/flex"}, ["controller_manager:settings:flex-volume-plugin-dir"]),
+        (MANAGER, {"flex-volume-plugin-dir": "/etc/kubernetes/flex"}, None),
     ],
 )
 def test_generated_pillar_gets_no_note(cluster, component, flags, accepted):

@@ -60,11 +60,9 @@
 - {typed: 'backups: {schedule: "0 */6 * * *"}', error: ["line of cron", '"*-*-* 0/6:0"']}
 - {typed: "backups: {schedule: 22:30}", error: ["Quote it"]}
 - {typed: 'backups: {schedule: "@daily"}', same: "backups: {schedule: daily}"}
-- {typed: "cluster: {dns_ip: 10.96.0.10}", note: ["dns_ip: 10.96.0.10 is outside of service_cidr"]}
 - {typed: "controller_manager: {settings: {cluster-cidr: 10.244.0.0/16}}", note: ["cluster-cidr: ", "cluster:pod_cidr"]}
 - {typed: "controller_manager: {settings: {service-cluster-ip-range: 10.96.0.0/12}}", note: ["cluster:service_cidr"]}
 - {typed: "endpoint: {host: 10.8.0.300}", error: ["'10.8.0.300' is not an IP address"]}
-- {typed: "pki: {certificates: {admin: {sans: [10.8.0.300]}}}", note: ["10.8.0.300 is not an IP address"]}
 # Tracebacks.
 - typed: "objects: {ports: {apiVersion: v1, kind: ConfigMap, metadata: {name: p}, data: {9000: a, other: b}}}"
   same: "objects: {ports: {apiVersion: v1, kind: ConfigMap, metadata: {name: p}, data: {'9000': a, other: b}}}"
@@ -133,7 +131,6 @@
 - {typed: 'unit: {Service: {Nice: "5\rUser=root"}}', error: ["cannot have a line break"]}
 - {typed: "scheduler: {settings: [{}]}", same: "{}"}
 - {typed: "scheduler: {settings: {v: .inf}}", error: ["no usable number"]}
-- {typed: "binaries: {checksums: {kubectl: 'md5:d41d8cd98f00b204e9800998ecf8427e'}}", note: ["checksums:kubectl: is no sha256:HEX"]}
 # More of each kind.
 - {typed: "apiserver: {settings: {authorization-mode: ''}}", error: ["lets everybody do everything"]}
 - {typed: "apiserver: {settings: {authorization-mode: {Node, RBAC}}}", error: ["the flag would be empty"]}
@@ -160,7 +157,6 @@
 - {typed: "etcd: {settings: {ETCD_QUOTA_BACKEND_BYTES: 1}}", error: ["write quota-backend-bytes"]}
 - {typed: "etcd: {settings: {quota-backend-bytes: 8.0e+9}}", same: "etcd: {settings: {quota-backend-bytes: 8000000000}}"}
 - {typed: "worker: {files: {kubelet.yaml: {clusterDNS: [{dns_ip}]}}}", note: ["clusterDNS: ", "Quote it"]}
-- {typed: "pki: {certificates: {apiserver: {sans: }}}", note: ["sans: is empty"]}
 - {typed: "pki: {days_valid: 8760h, algorithm: ECDSA}", same: "{}"}
 - {typed: "rollout: {gate: {timeout_s: 2m30s}}", same: "{}"}
 - {typed: "cluster: {service_cidr: '10.32.0.0/16,10.33.0.0/16'}", error: ["several ranges of one IP family"]}
@@ -183,8 +179,6 @@
   error: ["cut off or mistyped"]
 - typed: "backups: {recipients: AGE-SECRET-KEY-1QQQQ}"
   error: ["is a private key", "age-keygen -y"]
-- typed: "backups: {recipients: age1yubikey1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqjrljxx}"
-  note: ["age-plugin-yubikey"]
 - typed: >-
     backups: {recipients: "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p,
     age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9"}
@@ -197,56 +191,12 @@
   same: >-
     backups: {recipients: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIuB+64zLxY46PSA9q1NTG3uEZSSJH4/Bab6vvlu9TzS a,b",
     age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9]}
-- typed: >-
-    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
-    remotes: {a: {type: sftp, pass: hunter2}}}
-  note: ["a:pass: ", "rclone obscure"]
-- typed: >-
-    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
-    remotes: {a: {type: sftp, key_file_pass: correct.horse.battery.staple.again}}}
-  note: ["rclone obscure"]
-- typed: >-
-    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
-    remotes: {a: {type: sftp, pass: r1GXnXe8nb1a2LvmQj2mp2FmcVhKcF0, user: 007}}}
-  note: ["a:user: ", "Quote it"]
-- typed: >-
-    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
-    remotes: {a: {type: s3, access_key_id: 00451234, no_check_bucket: true}}}
-  note: ["a:access_key_id: ", "Quote it"]
-- typed: >-
-    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
-    remotes: {a: {type: s3, secret_access_key: no}}}
-  note: ["Quote it"]
-- typed: >-
-    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
-    remotes: {a: {type: crypt, remote: 'b:c'}}}
-  note: ["a:remote: ", "not declared"]
-# Files that would not be what was written.
-- typed: "apiserver: {files: {audit-policy.yaml: {yaml: {apiVersion: audit.k8s.io/v1, kind: Policy, rules: []}}}}"
-  note: ["also gets omitStages, omitManagedFields"]
-- typed: "scheduler: {config: {apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, clientConnection: {}}}"
-  note: ["clientConnection:kubeconfig, enableProfiling, leaderElection"]
-- typed: "apiserver: {settings: {a: '{live}/a'}, files: {a: {yaml: {plugins: [{path: '{live}/limits.yaml'}]}}}}"
-  note: ["files:a: names limits.yaml"]
-- typed: "apiserver: {files: {a: {text: '{kind: AdmissionConfiguration, plugins: [{path: limits.yaml}]}'}}}"
-  note: ["names limits.yaml"]
-- typed: "scheduler: {config: {clientConnection: {kubeconfig: '{live}/kubecfg'}}}"
-  note: ["(nearest: kubeconfig)"]
-- typed: "apiserver: {unit: {Service: {Environment: {SSL_CERT_FILE: '{live}/own.pem'}}}}"
-  note: ["apiserver:unit: names own.pem"]
+# The content of files.
 - typed: "apiserver: {files: {a: {text: '-----BEGIN PRIVATE KEY-----'}}}"
   note: ["contains a private key"]
 - typed: "scheduler: {config: {parallelism: '8', leaderElection: {leaderElect: 'true'}, clientConnection: {qps: '1.5'}}}"
   same: "scheduler: {config: {parallelism: 8, clientConnection: {qps: 1.5}}}"
-- typed: "worker: {files: {kubelet.yaml: {apiVersion: kubelet.config.k8s.io/v1beta1, maxPods: 'fifty'}}}"
-  note: ["maxPods: ", "expects a whole number"]
 # Names of certificates.
-- typed: "pki: {certificates: {apiserver: {sans: [k8s.example.com]}}}"
-  note: ["lacks {address}, {service_ip}, kubernetes.default.svc", "extra_sans"]
-- typed: "pki: {certificates: {etcd-peer: {sans: [10.8.0.101]}}}"
-  note: ["etcd-peer:sans: ", "lacks {address}"]
-- typed: "pki: {authorities: {kubernetes: {managed: false}}, certificates: {apiserver: {extra_sans: a}}}"
-  note: ["has no effect"]
 - typed: "apiserver: {certSANs: [k8s.example.com]}"
   error: ["pki:certificates:apiserver:extra_sans"]
 # Keys with two names.

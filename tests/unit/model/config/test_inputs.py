@@ -5,7 +5,6 @@ import json
 import re
 import tempfile
 from pathlib import Path
-from unittest.mock import patch
 
 import jsonschema
 import pytest
@@ -22,7 +21,6 @@ from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.parse import normalise
 from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
-from k8s_core.model.config.validate import consistency
 from tests.support import ROOT
 
 CACHE = tempfile.TemporaryDirectory()
@@ -118,15 +116,6 @@ def test_null_of_a_node_removes_a_label_of_its_pool():
 def test_login_is_also_stored_under_the_spelling_of_its_mirror():
     cfg = load("worker: {registries: {docker.io: mirror, 'mirror:443': {username: a, password: {pillar: b}}}}")
     assert '"configs"."mirror"."auth"' in runtime.texts(cfg, cfg["worker"], {"b": "c"}, "")["containerd.toml"]
-
-
-def test_files_are_not_listed_again_for_each_file():
-    def listings(count):
-        with patch.object(consistency, "generation_files", wraps=consistency.generation_files) as generation_files:
-            load(json.dumps({"apiserver": {"files": {f"file-{number}": {"text": "a"} for number in range(count)}}}))
-        return generation_files.call_count
-
-    assert listings(50) == listings(5) > 0
 
 
 def test_extra_name_keeps_the_default_names():

@@ -1,77 +1,48 @@
-"""This module warns of settings that kubelet and kube-proxy ignore or check too late, or that contradict the pillar."""
+"""This module warns of settings that kubelet and kube-proxy ignore or misread, or that contradict the pillar."""
 
-import ipaddress
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election, workers
-from k8s_core.model.config.grammar import compounds, flags, values
+from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.grammar.kinds import Notes, Path
 from k8s_core.model.config.parse import fields, placeholders
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import NodeSettings, Shared
-from k8s_core.model.config.validate import work
-from k8s_core.model.util import messages, net
+from k8s_core.model.util import net
 
 KUBELET, PROXY = "kubelet.yaml", "kube-proxy.yaml"
 NAME, ADDRESS = "any-node", "192.0.2.1"  # sample values for a node's placeholders
 CONFIGURATIONS = (KUBELET, PROXY)
-CHOICES = {  # the kubelet looks at these only when it starts
-    (KUBELET, "cgroupDriver"): ("systemd", "cgroupfs"),
-    (KUBELET, "cpuManagerPolicy"): ("none", "static"),
-    (KUBELET, "memoryManagerPolicy"): ("None", "Static"),
-    (KUBELET, "authorization", "mode"): ("Webhook", "AlwaysAllow"),
-}
 CREDENTIALS = {  # where the formula puts them
     (KUBELET, "authentication", "x509", "clientCAFile"): "/etc/kubernetes/client-ca.crt",
     (KUBELET, "tlsCertFile"): "/etc/kubernetes/kubelet.crt",
     (KUBELET, "tlsPrivateKeyFile"): "/etc/kubernetes/kubelet.key",
     (PROXY, "clientConnection", "kubeconfig"): "/var/lib/kubelet/kubeconfig",
 }
-CERTIFICATES = "/var/lib/kubelet/pki"
-FLAGS: dict[str, Path] = {  # the flags whose field in kubelet.yaml has a different name
-    "anonymous-auth": ("authentication", "anonymous", "enabled"),
-    "authorization-mode": ("authorization", "mode"),
+FLAGS: dict[str, Path] = {  # the flags whose field in kubelet.yaml has a different name, and can get a note
     "client-ca-file": ("authentication", "x509", "clientCAFile"),
-    "event-qps": ("eventRecordQPS",),
-    "image-gc-high-threshold": ("imageGCHighThresholdPercent",),
-    "image-gc-low-threshold": ("imageGCLowThresholdPercent",),
-    "pod-manifest-path": ("staticPodPath",),
-    "pod-max-pids": ("podPidsLimit",),
-    "registry-qps": ("registryPullQPS",),
-    "reserved-cpus": ("reservedSystemCPUs",),
     "rotate-server-certificates": ("serverTLSBootstrap",),
-    "v": ("logging", "verbosity"),
 }
 SWITCHES = {
     ("serverTLSBootstrap", True): (
         "the kubelet requests serving certificates, which the formula does not approve, as it issues its own"
     ),
     ("rotateCertificates", False): "the kubelet does not renew its client certificate, and loses the API when that expires",
-    ("registerNode", False): "a new kubelet gets no Node, as the formula creates none",
 }
 NEEDED = {  # fields, each with the flag that can stand for it, and what happens without both
     "clusterDNS": ("cluster-dns", "pods get no cluster DNS"),
     "authentication": ("client-ca-file", "the kubelet refuses `kubectl logs` and `exec`"),
     "rotateCertificates": ("rotate-certificates", SWITCHES["rotateCertificates", False]),
 }
-FEWEST_BYTES, MOST_CORES = 100_000, 50  # beyond these, a number has most likely lost its unit
-SIGNALS = (
-    *("memory.available", "allocatableMemory.available", "pid.available"),
-    *(f"{disk}fs.{what}" for disk in ("node", "image", "container") for what in ("available", "inodesFree")),
-)
+FEWEST_BYTES = 100_000  # a smaller number has most likely lost its unit
 # The kubelet's default thresholds, without imagefs.inodesFree, which older releases lack, and so most lists that people copy.
 DEFAULT_SIGNALS = ("memory.available", "nodefs.available", "nodefs.inodesFree", "imagefs.available")
-DEFAULT_MAX_PODS = 110
-KEYS = {  # of the kubelet's dictionaries
-    **dict.fromkeys(("systemReserved", "kubeReserved"), ("cpu", "memory", "ephemeral-storage", "pid")),
-    **dict.fromkeys(("evictionHard", "evictionSoft", "evictionMinimumReclaim"), SIGNALS),
-}
-QUANTITY = re.compile(r"(\d+\.?\d*|\.\d+)([eE][+-]?\d+|[numkMGTPE]|[KMGTPE]i)?")
+AMOUNTS = ("systemReserved", "kubeReserved", "evictionHard", "evictionSoft", "evictionMinimumReclaim")  # each has quantities
 # Files that nothing reads in /etc/kubernetes, by a pattern for the name or the content, and where they belong.
 MISPLACED = {
     r"^kubelet[\w-]*\.(ya?ml|json|conf(ig)?)\n|KubeletConfiguration": f"The kubelet's settings are in {KUBELET}",
@@ -84,27 +55,22 @@ MISPLACED = {
 }
 
 
-def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any], members: Sequence[workers.DeclaredNode]) -> Notes:
-    """Yield the notes on the settings that ``members`` share. ``pool`` is their pool as it is written, or empty."""
+def notes(cfg: Shared, own: NodeSettings) -> Notes:
+    """Yield the notes on the files and flags of some nodes."""
     files, arguments = workers.filled(cfg, [own["files"], own["flags"]], NAME, ADDRESS, net.url(ADDRESS, 6443))
-    documents = {name: _document(name, files[name]) for name in CONFIGURATIONS if name in files}
-    of_files = [*_unread(cfg, own), *(note for name in documents for note in _content(name, files[name], documents[name]))]
-    yield from ((("files", *path), text) for path, text in of_files)
-    documents = {name: document for name, document in documents.items() if isinstance(document, Mapping)}
+    yield from ((("files", *path), text) for path, text in _unread(cfg, own))
+    documents = {name: fields.converted(election.parsed(files.get(name)), fields.schema(name)) for name in CONFIGURATIONS}
+    for name, document in documents.items():
+        for path in fields.ignored(name, document):
+            yield ("files", name, *path), fields.unknown(name, path, name.removesuffix(".yaml"))
     sources = {(KUBELET, *field): flag for flag in arguments if (field := _field_of(flag))}
     for path, flag in sources.items():
-        value = _flag_value(path, arguments[flag])
-        if flag not in (pool.get("flags") or {}) and _is_overruled(pool, path, value_at(documents, *path), value):
-            yield ("files", *path), f"is overruled by {PILLAR}:worker:flags:{flag}. Set that flag to null in this pool."
-        documents = _with_value(documents, path, value)
-    of_nodes = _unfit(own, documents.get(KUBELET, {}), members)
-    of_values = [*_values(documents), *_lost_defaults(documents.get(KUBELET, {}), "eviction-hard" in arguments)]
-    for path, text in (*of_values, *_contradictions(cfg, own, documents), *of_nodes, *_crowded(cfg, documents, members)):
+        documents = _with_value(documents, path, _flag_value(path, arguments[flag]))
+    kubelet = documents[KUBELET] if isinstance(documents[KUBELET], Mapping) else {}
+    of_values = [*_lost_units(kubelet), *_lost_defaults(kubelet, "eviction-hard" in arguments)]
+    for path, text in (*of_values, *_contradictions(cfg, own, documents)):
         places = (("flags", flag, *path[len(field) :]) for field, flag in sources.items() if path[: len(field)] == field)
         yield next(places, ("files", *path)), text
-    if values.plain_path(str(arguments.get("cert-dir", CERTIFICATES))) != CERTIFICATES:
-        note = f"kube-proxy's unit and CA rotations need the certificate in {CERTIFICATES}. Remove this flag."
-        yield ("flags", "cert-dir"), note
 
 
 def _field_of(flag: str) -> Path:
@@ -121,23 +87,9 @@ def _flag_value(path: Path, value: Any) -> Any:
     return fields.converted(items if "[]" in expected else dict(item.partition("=")[::2] for item in items), expected)
 
 
-def _is_overruled(pool: Mapping[str, Any], path: Path, field: Any, flag: Any) -> bool:
-    """Tell whether a pool sets a field of kubelet.yaml that an inherited flag overrides with another value."""
-    written = value_at(election.parsed(value_at(pool, "files", KUBELET)), *path[1:])
-    if path[1] == "featureGates" and isinstance(written, dict):  # the kubelet merges only these
-        return any(value_at(field, gate) not in (None, flag[gate]) for gate in written if gate in flag)
-    return written is not None and field != flag
-
-
 def _with_value(document: Any, path: Path, value: Any) -> Any:
     table = document if isinstance(document, Mapping) else {}
     return {**table, path[0]: _with_value(table.get(path[0]), path[1:], value)} if path else value
-
-
-def _document(name: str, content: Any) -> Any:
-    """Return a file as its program will see it. If the file is written as text, only kubelet.yaml has its types converted."""
-    document = election.parsed(content)
-    return document if isinstance(content, str) and name != KUBELET else fields.converted(document, fields.schema(name))
 
 
 def _is_source(content: object) -> bool:
@@ -147,8 +99,6 @@ def _is_source(content: object) -> bool:
 def _unread(cfg: Shared, own: NodeSettings) -> Notes:
     """Yield a note for each file that will not be read as intended. Other unknown files get none, as a pod may use them."""
     files, everything = own["files"], json.dumps(own)
-    if PROXY not in files and f"/etc/kubernetes/{PROXY}" in str(files.get("kube-proxy.service")):
-        yield (PROXY,), "is removed, but kube-proxy.service reads it. Delete this key, or set that unit to null, too."
     for name, content in files.items():
         if _is_source(content):
             yield (name,), "is the file's content, not its source. Read a file with Jinja's import_text or import_yaml."
@@ -156,73 +106,31 @@ def _unread(cfg: Shared, own: NodeSettings) -> Notes:
             continue
         elif isinstance(content, dict) and {*content} & {*fields.SOURCES} and {*content} <= {*fields.SOURCES, "mode", "reload"}:
             yield (name,), f"would be written as YAML with the key {next(iter(content))}. {fields.SOURCE_ADVICE}"
-        elif name.endswith(".service"):
-            if not isinstance(content, str) or not re.search(r"^[^\S\n]*Exec(Start|Stop) *= *\S", content, re.M):
-                advice = " Write a proxy for containerd as `proxy`." if name.startswith("containerd") else ""
-                yield (name,), f"replaces any unit of this name, and is not a text with ExecStart, so it cannot start.{advice}"
-        elif name in node_schema.CREDENTIALS:
-            yield (name,), "has no effect, as the formula writes this file. Choose another name."
-        elif f"/etc/kubernetes/{name}" not in everything and (advice := _right_place(name, content)):
+        elif f"/etc/kubernetes/{name}" in everything or name.endswith(".service"):
+            continue
+        elif advice := _right_place(name, content):
             yield (name,), f"goes to /etc/kubernetes, where nothing reads it. {advice}."
-        elif problems := [*fields.of_kind(_typed(content), "kubelet")]:
-            yield from (((name, *path), text) for path, text in problems)
-        elif name.endswith((".json", ".toml")) and isinstance(content, dict) and not {"apiVersion", "kind"} <= {*content}:
-            yield (name,), "is a dictionary, so it is written as YAML, whatever its name. Write its content as a text after |."
-
-
-def _typed(content: object) -> Any:
-    """Return the document of a file that has an apiVersion. A quoted number counts as a number, as it has its own note."""
-    return compounds.with_types(election.parsed(content)) if "apiVersion" in str(content) else None
 
 
 def _right_place(name: str, content: object) -> str:
     return next((advice for sign, advice in MISPLACED.items() if re.search(sign, f"{name}\n{content}", re.I)), "")
 
 
-def _content(name: str, content: Any, document: Any) -> Notes:
-    if not isinstance(document, Mapping):
-        return
-    if isinstance(content, str) and not {"apiVersion", "kind"} <= document.keys():
-        yield (name,), "is a text, which replaces the whole default, and lacks apiVersion or kind. Remove the | to merge it."
-    yield from (((name, *path), text) for path, text in fields.problems(name, document))
-
-
-def _values(documents: Mapping[str, Any]) -> Notes:
-    for path, choices in CHOICES.items():
-        if isinstance(value := value_at(documents, *path), str) and value not in ("", *choices):
-            yield path, f"must be one of {', '.join(choices)}."
-    quantities: list[Path] = [(KUBELET, "containerLogMaxSize")]
-    for name, known in KEYS.items():
-        for key in map(str, table) if isinstance(table := value_at(documents, KUBELET, name), Mapping) else ():
-            if key in known or key.startswith("hugepages-"):
-                quantities.append((KUBELET, name, key))
-            else:
-                yield (KUBELET, name, key), f"the kubelet has no such key, and would not start{messages.nearest(key, known)}."
-    for signal in (path[2] for path in quantities if path[1] == "evictionSoft"):
-        if not value_at(documents, KUBELET, "evictionSoftGracePeriod", signal):
-            yield (KUBELET, "evictionSoft", signal), "needs its evictionSoftGracePeriod, or the kubelet would not start."
-    for path in quantities:
-        if isinstance(value := value_at(documents, *path), str) and value:
-            yield from _quantity(path, value)
-
-
-def _quantity(path: Path, value: str) -> Notes:
-    match = QUANTITY.fullmatch(value.removesuffix("%") if path[1].startswith("eviction") else value)
-    if not match:
-        yield path, "is not a quantity, such as 500m, 100Mi or 1Gi, so the kubelet would not start."
-    elif path[-1] == "cpu":
-        if not match[2] and float(match[1]) >= MOST_CORES:
-            yield path, f"means {value} cores. For thousandths of a core, write {value}m."
-    elif match[2] in (None, "m") and 0 < float(match[1]) < FEWEST_BYTES and not re.search("pid|inodes|%", path[-1] + value):
-        unit = "thousandths of a byte" if match[2] else "bytes"
-        yield path, f"means {match[1]} {unit}. Write a unit such as Mi or Gi."
+def _lost_units(kubelet: Mapping[str, Any]) -> Notes:
+    """Yield each amount of memory or disk space that is valid, but only a few bytes."""
+    tables = [name for name in AMOUNTS if isinstance(kubelet.get(name), Mapping)]
+    paths = [(name, str(key)) for name in tables for key in kubelet[name] if not re.search("cpu|pid|inodes", str(key))]
+    for path in (("containerLogMaxSize",), *paths):
+        match = re.fullmatch(r"(\d+\.?\d*|\.\d+)(m?)", str(value_at(kubelet, *path)))
+        if match and 0 < float(match[1]) < FEWEST_BYTES:
+            unit = "thousandths of a byte" if match[2] else "bytes"
+            yield (KUBELET, *path), f"means {match[1]} {unit}. Write a unit such as Mi or Gi."
 
 
 def _lost_defaults(kubelet: Mapping[str, Any], is_flag: bool) -> Notes:
     """Yield each setting that replaces a default of the kubelet as a whole, and so turns a protection off."""
     thresholds, merges = kubelet.get("evictionHard"), kubelet.get("mergeDefaultEvictionSettings")
-    # A mistyped signal has its own note, and would also count as a missing one.
-    if isinstance(thresholds, Mapping) and {*thresholds} <= {*SIGNALS} and (merges is None or (is_flag and merges)):
+    if isinstance(thresholds, Mapping) and (merges is None or (is_flag and merges)):
         advice = "Add `mergeDefaultEvictionSettings: true` to keep them, or false if you mean that."
         if is_flag:  # the kubelet merges before it reads its flags
             advice = f"Write it as evictionHard in {KUBELET}, with `mergeDefaultEvictionSettings: true`."
@@ -231,50 +139,6 @@ def _lost_defaults(kubelet: Mapping[str, Any], is_flag: bool) -> Notes:
     enforced = kubelet.get("enforceNodeAllocatable")
     if isinstance(enforced, list) and enforced and "pods" not in enforced and "none" not in enforced:
         yield (KUBELET, "enforceNodeAllocatable"), "replaces the default, so pods may use what is reserved. Add `pods`."
-
-
-def node_ranges(cfg: Shared) -> dict[ipaddress.IPv4Network | ipaddress.IPv6Network, int]:
-    """Return the prefix length of a node's part of each pod range; nothing if the controller manager assigns no such parts."""
-    settings, result = cfg["controller_manager"]["settings"], {}
-    if cfg["controller_manager"]["enabled"] and flags.is_on(settings.get("allocate-node-cidrs")):
-        for network in map(ipaddress.ip_network, cfg["cluster"]["pod_cidr"].split(",")):
-            mask = str(settings.get(f"{work.MASK_FLAG}-ipv{network.version}") or settings.get(work.MASK_FLAG))
-            is_set = re.fullmatch(r"[0-9]{1,3}", mask) and 0 < int(mask) <= network.max_prefixlen
-            result[network] = int(mask) if is_set else work.NODE_MASKS[network.version]
-    return result
-
-
-def _crowded(cfg: Shared, documents: Mapping[str, Any], members: Sequence[workers.DeclaredNode]) -> Notes:
-    """Yield a note if the scheduler would give a node more pods than its range has addresses."""
-    pods = value_at(documents, KUBELET, "maxPods") or (DEFAULT_MAX_PODS if members else 0)
-    for network, mask in node_ranges(cfg).items():
-        if isinstance(pods, int) and pods > (room := max((1 << (network.max_prefixlen - mask)) - 2, 0)):
-            flag = f"{work.MASK_FLAG}-ipv{network.version}" if "," in cfg["cluster"]["pod_cidr"] else work.MASK_FLAG
-            yield (
-                (KUBELET, "maxPods"),
-                f"is {pods}, but a node's range (/{mask}) has {room} addresses, so further pods would not start, unless the pod "
-                f"network assigns its own ranges. Lower it, or give new nodes more with the controller manager's {flag}.",
-            )
-
-
-def _unfit(own: NodeSettings, kubelet: Mapping[str, Any], members: Sequence[workers.DeclaredNode]) -> Notes:
-    """Yield the settings that are valid by themselves, but do not work on these nodes."""
-    for (name, value), harm in SWITCHES.items():
-        if kubelet.get(name) is value:
-            yield (KUBELET, name), f"is {flags.as_text(value)}, so {harm}. Remove this key."
-    address = net.parse_ip(str(kubelet.get("address")))
-    if address and not address.is_unspecified and str(address) != ADDRESS:
-        for node in [node for node in members if node.address != str(address)][:1]:
-            yield (KUBELET, "address"), f'is not {node.address}, where API servers reach {node.minion}. Write "{{address}}".'
-    has_reserve = (
-        kubelet.get("reservedSystemCPUs")
-        or any(re.search("[1-9]", str(value_at(kubelet, name, "cpu"))) for name in ("systemReserved", "kubeReserved"))
-        or re.search("--(reserved-cpus|system-reserved|kube-reserved)", str(own["files"].get("kubelet.service")))
-        or (members and all(workers.gets_reservation(node, own, kubelet) for node in members))
-    )
-    if kubelet.get("cpuManagerPolicy") == "static" and not has_reserve:
-        note = "needs reservedSystemCPUs, or `cpu` in systemReserved or kubeReserved, or the kubelet would not start."
-        yield (KUBELET, "cpuManagerPolicy"), note
 
 
 def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]) -> Notes:
@@ -294,8 +158,9 @@ def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]
     for path, key in (((KUBELET, "clusterDomain"), "domain"), ((PROXY, "clusterCIDR"), "pod_cidr")):
         if (value := value_at(documents, *path)) and {*str(value).rstrip(".").split(",")} != {*words[key].split(",")}:
             yield path, f"is not {words[key]}, which everything else uses. Set {PILLAR}:cluster:{key} instead."
-    if value_at(documents, PROXY, "hostnameOverride") not in (None, "", NAME):
-        yield (PROXY, "hostnameOverride"), 'must be the name of each Node. Write "{id}".'
+    for (name, value), harm in SWITCHES.items():
+        if value_at(documents, KUBELET, name) is value:
+            yield (KUBELET, name), f"is {flags.as_text(value)}, so {harm}. Remove this key."
     for place, default in CREDENTIALS.items():
         if (value := value_at(documents, *place)) and value not in (default, *provided):
             yield place, f"the formula puts no file there, and renews none. Its own is {default}."
@@ -303,9 +168,3 @@ def _contradictions(cfg: Shared, own: NodeSettings, documents: Mapping[str, Any]
         for key, (flag, harm) in NEEDED.items():
             if value_at(documents, KUBELET, key) in (None, "", [], {}) and flag not in json.dumps(own):
                 yield (KUBELET, key), f"is missing, so {harm}. Copy it from the formula's defaults.yaml."
-    driver, text = value_at(documents, KUBELET, "cgroupDriver"), json.dumps(own["containerd"])
-    actual = "systemd" if re.search(r'SystemdCgroup[\\" ]*[:=] *"?true', text, re.I) else "cgroupfs"
-    is_other = driver in ("systemd", "cgroupfs") and driver != actual
-    if is_other and workers.socket(own, documents[KUBELET]) == node_schema.CONTAINERD:
-        note = f"is {driver}, but the formula's containerd uses {actual} (SystemdCgroup). Remove this key."
-        yield (KUBELET, "cgroupDriver"), note

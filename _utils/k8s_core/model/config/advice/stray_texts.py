@@ -1,18 +1,16 @@
-"""This module finds texts that may be at any key: Jinja's None, a broken URL or NO_PROXY, an unfilled placeholder."""
+"""This module finds texts that may be at any key: Jinja's None, a broken NO_PROXY, an unfilled placeholder."""
 
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model.config.advice import proxies
-from k8s_core.model.config.grammar import values
 from k8s_core.model.config.grammar.kinds import Path
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 
 NONE = re.compile(r"^None(:[0-9]+)?$|://None\b|[:=]None$|=None:|^None[./]|/None(/|$)")
 MAY_BE_NONE = ("level", "memoryManagerPolicy", "memory-manager-policy")  # and many fields of ``objects``
-URL = re.compile(r"\bhttps?://([a-z0-9.-]+)(?::[0-9]+)?(?:[/\s\"']|$)", re.I)
 PLACEHOLDER = re.compile(r"(?<![{$%])\{([a-z_]+)\}")
 NO_PROXY = re.compile(r"\bno_proxy=([^\s\"']+)", re.I)
 OF_CONTROLLERS = {"live", "api_server", "etcd_client_url", "etcd_peer_url"}
@@ -27,8 +25,6 @@ def notes(pillar: Mapping[str, Any]) -> Iterator[str]:
             continue
         if NONE.search(text) and path[-1] not in MAY_BE_NONE and (path[0] != "objects" or "://None" in text):
             yield f"{key}: has the word None, which Jinja prints for a variable without a value. For no value, write null."
-        elif path[0] != "objects" and (fault := _url_fault(path, text)):
-            yield f"{key}: {fault}."
         if words := [word for word in PLACEHOLDER.findall(text) if word in _unfilled(path)]:
             yield f"{key}: the placeholder {{{words[0]}}} is not filled in here (docs/pillar.md). Write its value."
         if "Environment" in path or path[-1].endswith(".service"):
@@ -36,15 +32,6 @@ def notes(pillar: Mapping[str, Any]) -> Iterator[str]:
             entries = [entry for line in lists for entry in line.split(",") if not re.search(r"[{$%@]", entry)]
             if note := proxies.unmatched(entries):
                 yield f"{key}: {note}"
-
-
-def _url_fault(path: Path, text: str) -> str:
-    """Return why a URL in a text leads nowhere; "" if none does. In the keys that take only a URL, that is an error."""
-    if re.search(r"(^|[\s=])https?//", text):
-        return "has a URL without the colon in ://"
-    if re.search(r"proxy(=|$)", f"{path[-1]}={text}", re.I) and values.AUTO_CONFIGURATION.search(text):
-        return "has a proxy auto-configuration file, which only browsers read. Write the proxy that the file names"
-    return next(filter(None, map(values.host_fault, URL.findall(text))), "")
 
 
 def _texts(value: Any, path: Path) -> Iterator[tuple[Path, str]]:
@@ -60,6 +47,8 @@ def _unfilled(path: Path) -> set[str]:
     """Return the placeholders that have no value at a key. In ``settings`` and ``directories``, an unknown one is an error."""
     match path:
         case ("worker", "files" | "flags" | "containerd", *_) | ("pools", _, "files" | "flags" | "containerd", *_):
+            return OF_CONTROLLERS
+        case ("flannel", "flags", *_):
             return OF_CONTROLLERS
         case (component, "files" | "pairs" | "unit" | "config", *_) if component in CONTROL_PLANE:
             return {"server"}

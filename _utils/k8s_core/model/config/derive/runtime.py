@@ -276,7 +276,7 @@ def errors(settings: NodeSettings) -> Iterator[tuple[Path, str]]:
     for host in registries:
         yield from _registry_errors(registries, host)
     if release:
-        with suppress(ValueError, RecursionError):  # a text that is no TOML has a note
+        with suppress(ValueError, RecursionError):  # containerd reports a text that is no TOML
             yield from _lost_handlers(parsed(settings))
     if isinstance(document, str):
         for key in (key for key in ("sandbox_image", "registries") if settings.get(key)):

@@ -1,37 +1,16 @@
-"""This module interprets the options of rclone's remotes. No message shows a value, because most are credentials."""
+"""This module interprets the options of rclone's remotes."""
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
-
-from k8s_core.model.config.schema import PILLAR
 
 Remotes = Mapping[str, Any]
 
-# Options that rclone reads only in obscured form: those with IsPassword in `rclone config providers`.
-PASSWORD = re.compile(r"pass|password2?|key_file_pass|library_key|(api|file|folder|mailbox|plex)_password")
-# The form of what `rclone obscure` prints, or a value that is encrypted for the master.
-OBSCURED = re.compile(r"^[A-Za-z0-9_-]{23,}$|-----BEGIN PGP MESSAGE|^NACL\[")
-CREDENTIAL = re.compile(r"(.*_)?(key|key_id|pass|password2?|secret|token|user|username|account|tenant|id)")
 WRAPPERS = ("alias", "cache", "chunker", "compress", "crypt", "hasher")  # their option `remote` names another place
 FILE_SERVERS = {"ftp": 21, "sftp": 22}  # with their ports; a path without a slash begins in the user's home
 LOCATION = ("endpoint", "host", "url", "account", "auth", "tenant", "namespace", "drive_id", "team_drive", "root_folder_id")
 REMOTE = re.compile(r"(\w[\w-]*):(.*)", re.S)
-
-
-def notes(remotes: Remotes) -> Iterator[str]:
-    """Yield a note for each option that rclone would not read as it was meant."""
-    for name, options in remotes.items():
-        for option, value in (options or {}).items():
-            here = f"{PILLAR}:backups:remotes:{name}:{option}"
-            is_password = PASSWORD.fullmatch(option) or (options["type"], option) == ("netstorage", "secret")
-            if is_password and value not in (None, "") and not OBSCURED.search(str(value)):
-                yield f"{here}: rclone takes no password in plain text. Write what `rclone obscure -` prints when you type it."
-            elif isinstance(value, (int, float)) and CREDENTIAL.fullmatch(option) and not re.match(r"(use|ask|no)_", option):
-                yield f"{here}: YAML reads this as a number or boolean, and may have changed it, as 007 to 7. Quote it."
-            elif option == "remote" and (match := REMOTE.fullmatch(str(value))) and not remotes.get(match[1]):
-                yield f"{here}: names a remote that is not declared. Add it to {PILLAR}:backups:remotes."
 
 
 def location(destination: str, remotes: Remotes) -> tuple[str, ...]:

@@ -4,7 +4,6 @@ This module predicts from the pillar alone what a new controller would refuse. `
 A rollout leaves these checks to the controllers, which know more: a binary may already be installed, and a path may be a pipe.
 """
 
-import json
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
@@ -18,7 +17,6 @@ from k8s_core.model.util.paths import SHARED, holds
 # With ProtectSystem=strict, a unit can write only to these paths, to ReadWritePaths, and to those of options that match MORE.
 WRITABLE = ("/dev", "/proc", "/tmp", "/var/tmp")  # noqa: S108 (each unit has its own)
 MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
-HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}  # noqa: S108
 # systemd gives these directories to the unit's account, with all that is in them.
 SYSTEMD_DIRECTORIES = {
     "CacheDirectory": "/var/cache",
@@ -26,9 +24,7 @@ SYSTEMD_DIRECTORIES = {
     "RuntimeDirectory": "/run",
     "StateDirectory": "/var/lib",
 }
-OTHER_INSTALLERS = "/etc/kubernetes"
 PRIVILEGED_PORTS = 1024
-CONTENT = re.compile(r"""(certificateAuthority|-data|[a-z]Data)[\\"': ]+/""")  # fields that take a file's content, and no path
 
 
 def errors(cfg: ControllerConfig) -> Iterator[str]:
@@ -40,22 +36,6 @@ def errors(cfg: ControllerConfig) -> Iterator[str]:
             yield f"{here}:authorization-mode: kube-apiserver does not take it beside authorization-config. Set it to null."
         if component["name"] == "etcd" and settings.get("tls-min-version") == "TLS1.3" and settings.get("cipher-suites"):
             yield f"{here}:cipher-suites: etcd does not take it with tls-min-version TLS1.3. Set it to null."
-
-
-def notes(cfg: ControllerConfig) -> Iterator[str]:
-    """Yield a note for each path or port that a component needs, but that its unit or account may not use."""
-    for component in cfg["components"].values():
-        yield from unwritable(component).values()
-        yield from _unreadable(component)
-        capabilities = str(component["unit"]["Service"].get("AmbientCapabilities", ""))
-        if component["port"] < PRIVILEGED_PORTS and "CAP_NET_BIND_SERVICE" not in capabilities.upper():
-            here = f"{PILLAR}:{component['key']}"
-            port_key = "client_port" if component["name"] == "etcd" else "port"
-            yield (
-                f"{here}:{port_key}: {component['name']} may not listen on "
-                f"{component['port']}. Write CAP_NET_BIND_SERVICE as AmbientCapabilities and CapabilityBoundingSet in "
-                f"{here}:unit:Service."
-            )
 
 
 def systemd_directories(service: Mapping[str, Any]) -> dict[str, str]:
@@ -85,22 +65,3 @@ def unwritable(component: Component) -> dict[str, str]:
             f'directory of its own, and name that in {PILLAR}:{component["key"]}:directories, such as `{own}: "0750"`.'
         )
     return messages
-
-
-def _unreadable(component: Component) -> Iterator[str]:
-    """Yield a note for each flag or file that names a path which the unit hides, or which another installer keeps for root."""
-    service = component["unit"]["Service"]
-    hiding = [option for option in HIDDEN if str(service.get(option)).lower() in ("true", "yes")]
-    reasons = {place: f"its unit hides {place} ({option})" for option in hiding for place in HIDDEN[option]}
-    reasons[OTHER_INSTALLERS] = f"the formula puts nothing there, and the account {component['user']} may not read root's files"
-    texts = {f"settings:{flag}": value for flag, value in component["settings"].items() if flag not in WRITTEN}
-    texts |= {f"files:{name}": file.get("yaml", file.get("text")) for name, file in component["files"].items()}
-    own = [component["home"], *component["directories"]]
-    for key, value in texts.items() if not any(map(MORE.fullmatch, service)) else ():
-        paths = re.findall(r"""(?:(?<=[\s"'=,])|(?<=unix://))/[\w./-]+""", CONTENT.sub("", json.dumps(value)))
-        foreign = [(path, place) for path in paths for place in reasons if holds(place, path)]
-        for path, place in [pair for pair in foreign if not any(holds(directory, pair[0]) for directory in own)][:1]:
-            yield (
-                f"{PILLAR}:{component['key']}:{key}: {component['name']} needs {path}, but {reasons[place]}. Declare the file in "
-                f'{PILLAR}:{component["key"]}:files, and name it as "{{live}}/NAME".'
-            )
