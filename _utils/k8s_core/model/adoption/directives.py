@@ -9,7 +9,7 @@ import shlex
 from collections.abc import Collection, Iterable, Mapping
 
 from k8s_core.model.adoption.inspection import Predecessor
-from k8s_core.model.adoption.ledger import Ledger, Offer
+from k8s_core.model.adoption.ledger import Ledger, Suggestion
 from k8s_core.model.config.schema import SECTIONS, listed
 from k8s_core.model.config.types import Component
 
@@ -98,7 +98,7 @@ def account(predecessor: Predecessor, default: Component, replaced: Collection[s
         elif LISTS.fullmatch(name):
             ledger.carry(name, path, [*kept, *values])
         elif OFFERED.fullmatch(name):
-            ledger.offers.append(Offer(f"its unit has {name}={' '.join(values)}.", path, [*kept, *values]))
+            ledger.offers.append(Suggestion(f"its unit has {name}={' '.join(values)}.", path, [*kept, *values]))
         else:
             unknown.append(name)
     if unknown:

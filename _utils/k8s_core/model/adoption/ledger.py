@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 Entries = dict[tuple[str, ...], Any]  # values of the pillar by their paths
 
 
-class Offer(NamedTuple):
+class Suggestion(NamedTuple):
     """Suggests a pillar value that would keep a former setting. Only the operator can decide whether to use it."""
 
     reason: str
@@ -37,7 +37,7 @@ class Ledger:
 
     entries: Entries = field(default_factory=dict)
     carried: list[Carried] = field(default_factory=list)
-    offers: list[Offer] = field(default_factory=list)
+    offers: list[Suggestion] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     def carry(self, name: str, path: tuple[str, ...], value: Any) -> None:

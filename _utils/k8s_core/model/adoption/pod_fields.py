@@ -12,7 +12,7 @@ from typing import Any
 
 from k8s_core.model.adoption import inspection
 from k8s_core.model.adoption.inspection import Predecessor
-from k8s_core.model.adoption.ledger import Ledger, Offer
+from k8s_core.model.adoption.ledger import Ledger, Suggestion
 from k8s_core.model.config.schema import listed
 from k8s_core.model.formats import systemd
 from k8s_core.model.util.paths import holds
@@ -111,13 +111,15 @@ def _mounts(
         if point in (source, declared):
             if point in writable and not (is_used or is_system or point.endswith(FLEX_VOLUMES)):
                 reason = f"it can write to {point}, which no flag names. Its unit could not."
-                ledger.offers.append(Offer(reason, ("unit", "Service", "ReadWritePaths"), [systemd.word(point)]))
+                ledger.offers.append(Suggestion(reason, ("unit", "Service", "ReadWritePaths"), [systemd.word(point)]))
         elif is_system:
             ledger.carry(f"the mount at {point}", READ_ONLY_BINDS, bind)
             ledger.notes.append(f"its unit mounts {source} at {point}. Keep that on every controller, readable by all accounts.")
         elif not is_used:
             path = ("unit", "Service", "BindPaths") if point in writable else READ_ONLY_BINDS
-            ledger.offers.append(Offer(f"it has {source} at {point}, which no flag names. Its account needs access.", path, bind))
+            ledger.offers.append(
+                Suggestion(f"it has {source} at {point}, which no flag names. Its account needs access.", path, bind)
+            )
 
 
 def _resolver(ledger: Ledger, predecessor: Predecessor, spec: dict[str, Any]) -> None:

@@ -12,7 +12,7 @@ from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.model.adoption import directives, keys, kubelets, leftovers, outdated, pod_fields
 from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Files, Material
-from k8s_core.model.adoption.ledger import Entries, Ledger, Offer
+from k8s_core.model.adoption.ledger import Entries, Ledger, Suggestion
 from k8s_core.model.adoption.settings import RETENTION, SectionBuilder, retention
 from k8s_core.model.checks import guarantees
 from k8s_core.model.config import resolve
@@ -57,7 +57,7 @@ class Proposal:
     external: str = ""  # why etcd cannot be adopted
     differences: dict[tuple[str, ...], str] = field(default_factory=dict)  # between the controllers, by path in the pillar
     notes: list[str] = field(default_factory=list)  # on what is not carried over, the most specific first
-    offers: list[Offer] = field(default_factory=list)
+    offers: list[Suggestion] = field(default_factory=list)
     carried: list[str] = field(default_factory=list)  # kept settings other than flags, files and variables
     errors: list[str] = field(default_factory=list)
 
@@ -279,7 +279,7 @@ def _declare(
             directives.account(predecessor, default, replaced) if predecessor["unit"] else pod_fields.account(predecessor, texts)
         )
         entries |= {(default["key"], *path): value for path, value in (section.entries | own.entries).items()}
-        ledger.offers += [Offer(f"{name}: {reason}", (default["key"], *path), value) for reason, path, value in own.offers]
+        ledger.offers += [Suggestion(f"{name}: {reason}", (default["key"], *path), value) for reason, path, value in own.offers]
         ledger.carried += [item._replace(path=(default["key"], *item.path)) for item in own.carried]
         material |= section.brought
         notes += [*section.notes, *(f"{name}: {remark}" for remark in (*own.notes, *predecessor["remarks"]))]
