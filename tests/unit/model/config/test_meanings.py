@@ -12,6 +12,7 @@ from k8s_core.model.config import node_schema, resolve
 from k8s_core.model.config.derive import runtime, workers
 from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
+from k8s_core.model.nodes import node_check
 from tests.support import ROOT
 from tests.support.authority import Authority
 
@@ -167,3 +168,9 @@ def test_login_for_an_ipv6_address_is_in_no_name_of_a_table():
 def test_another_note_does_not_hide_the_lost_thresholds():
     settings = {"evictionHard": {"memory.available": "200Mi"}, "maxPod": 5}
     assert "turns off the default thresholds" in "".join(notes({"worker": {"files": {"kubelet.yaml": settings}}}))
+
+
+def test_duration_that_the_kubelet_refuses_is_traced_to_its_field():
+    declared = "{syncFrequency: null, shutdownGracePeriod: 1m30s, imageMaximumGCAge: 7d}"
+    (complaint,) = node_check.of_kubernetes("kubelet.yaml", declared, 1, 'Error: time: unknown unit "d" in duration "7d"', True)
+    assert (complaint["verdict"], complaint["path"]) == ("invalid", ["imageMaximumGCAge"])

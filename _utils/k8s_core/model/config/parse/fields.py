@@ -89,8 +89,8 @@ def ignored(file: str, document: Any) -> list[Path]:
 
 def invalid_durations(file: str, document: Any) -> list[Path]:
     """Return the fields of a document that take a duration, and have another value."""
-    typed = _walk(document, schema(file), ())
-    return [path for path, value, expected in typed if expected == "duration" and not DURATION.fullmatch(str(value))]
+    durations = [(path, value) for path, value, expected in _walk(document, schema(file), ()) if expected == "duration"]
+    return [path for path, value in durations if value is not None and not DURATION.fullmatch(str(value))]
 
 
 def _walk(value: Any, expected: Any, path: Path) -> Iterator[tuple[Path, Any, str | None]]:
