@@ -163,8 +163,9 @@ def test_rehearsal_gets_no_live_directory_of_systemd(node, components):
     scheduler = components({"scheduler": {"unit": {"Service": {"LogsDirectory": "a b", "RuntimeDirectory": "c"}}}})[
         "kube-scheduler"
     ]
-    node.fake(sandbox._start_unit, lambda name, text: text)
-    unit = sandbox.start({**scheduler, "stands_for": scheduler["home"], "unit_name": "rehearsal"})
+    start = node.fake(sandbox._start_unit)
+    sandbox.start({**scheduler, "stands_for": scheduler["home"], "unit_name": "rehearsal"})
+    _, unit = start.call_args.args
     assert "LogsDirectory" not in unit and "RuntimeDirectory" not in unit
     assert all(f"{path}:mode=1777" in unit for path in ("/var/log/a", "/var/log/b", "/run/c"))
 

@@ -3,6 +3,7 @@
 import datetime
 import json
 import os
+import ssl
 import time
 from types import SimpleNamespace
 
@@ -217,7 +218,7 @@ def probe(node, components, monkeypatch, new_authority):
     """Return a function: what the probe of a scheduler finds for this answer, process and moment."""
     component = components()["kube-scheduler"]
     store.promote(component["home"], node.run(store.prepare, component))
-    own = probe_gate._first_certificate(f"{component['home']}/live/tls.crt")
+    own = ssl.PEM_cert_to_DER_cert(files.text(f"{component['home']}/live/tls.crt"))
     node.fake(service.replaced, return_value=False)
     monkeypatch.setattr(probe_gate, "_leader", lambda component: "leader controller-2")
 

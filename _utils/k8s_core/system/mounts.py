@@ -35,6 +35,11 @@ def disks() -> list[str]:
     return [*dict.fromkeys(["/", *points])]
 
 
+def in_memory() -> set[str]:
+    """Return the mount points whose files no disk has."""
+    return {point for point, kind in _table(MOUNTS) if kind in ("tmpfs", "ramfs")}
+
+
 def is_shared(path: str) -> bool:
     """Tell whether a path is on a file system that other machines may use too, such as NFS."""
     kinds = dict(_table(MOUNTS))

@@ -13,7 +13,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import suppress
 from k8s_core.machine.clients import apiserver, etcdctl
 from k8s_core.machine.cluster import revision
 from k8s_core.machine.generation import cluster_mark, disk
@@ -146,12 +146,9 @@ def access_of(flags: Settings) -> etcdctl.Access:
 
 def ask_etcd(component: Component, directory: str | None = None) -> Identity:
     """Ask etcd, as a generation of this controller does, for its cluster ids and the namespace kube-system (see ``ask``)."""
-    try:
-        access = etcdctl.environment(component, directory)
-    except CommandExecutionError as exc:
-        log_ignored(exc)
-        return {}
-    return ask(component, access, _prefix(component, directory))
+    with suppress(CommandExecutionError):
+        return ask(component, etcdctl.environment(component, directory), _prefix(component, directory))
+    return {}
 
 
 def ask(component: Component, access: etcdctl.Access, prefix: str, consistency: str = "s") -> Identity:

@@ -12,6 +12,7 @@ from k8s_core.machine.cluster import encrypted, inventory
 from k8s_core.model.checks.upgrade import Migration
 from k8s_core.model.config.schema import API, FORMULA
 from k8s_core.model.config.types import Component
+from k8s_core.model.keys.review import name_of
 from k8s_core.model.util import messages
 from k8s_core.system import waiting
 
@@ -139,8 +140,7 @@ def _delete_migrations(client: Client, path: str) -> None:
 def _rewrite(client: Client, path: str) -> list[str]:
     """Rewrite all objects of a collection, and return the errors."""
     try:  # all names first, as the token for the next page expires
-        metadata = (item["metadata"] for item in client.items(path, accept=apiserver.HEADS))
-        places = ["/".join(filter(None, (fields.get("namespace"), fields["name"]))) for fields in metadata]
+        places = [*map(name_of, client.items(path, accept=apiserver.HEADS))]
     except FormulaError as exc:
         return [str(exc)]
     failures: dict[str, list[str]] = {}  # the objects, by error

@@ -112,9 +112,9 @@ def pending_change(etcd: Component, directory: str) -> How | None:
     return "add" if waits or plan.refusal or plan.before else None
 
 
-def complete(etcd: Component, tell: Callable[[str], Any]) -> list[MembershipChange]:
+def complete(etcd: Component, tell: Callable[[str], Any]) -> None:
     """
-    Make and return the changes that this controller's member awaits once it serves: its new address, and a learner's promotion.
+    Make the changes that this controller's member awaits once it serves: its new address, and a learner's promotion.
 
     Raises FormulaError if etcd does not accept one of them in time.
     """
@@ -123,7 +123,6 @@ def complete(etcd: Component, tell: Callable[[str], Any]) -> list[MembershipChan
         tell(str(changes[0]))
         make(etcd, changes[0], cluster)
         done.append(changes[0])
-    return done
 
 
 def make(etcd: Component, change: MembershipChange, cluster: MemberSurvey, directory: str | None = None) -> None:

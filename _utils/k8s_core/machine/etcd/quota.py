@@ -5,7 +5,7 @@ import time
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import suppress
 from k8s_core.machine.clients import etcdctl
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import space
@@ -32,12 +32,10 @@ def too_small(component: Component) -> list[str]:
 
 def ask(component: Component, everybody: bool = True) -> list[space.Usage]:
     """Return the usage of each member that responds, or only of the local one; [] also without an identity for etcd."""
-    try:
+    with suppress(CommandExecutionError):
         access = etcdctl.whole(component) if everybody else etcdctl.environment(component)
-    except CommandExecutionError as exc:
-        log_ignored(exc)
-        return []
-    return [space.of(status) for status in etcdctl.statuses(component, access).values()]
+        return [space.of(status) for status in etcdctl.statuses(component, access).values()]
+    return []
 
 
 def is_small(component: Component) -> bool:

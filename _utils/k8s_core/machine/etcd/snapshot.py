@@ -76,12 +76,6 @@ def save(
     raise Unanswered(f"Cannot take a snapshot of etcd: {reason.rstrip('.')}. {etcdctl.MUST_ANSWER}")
 
 
-def size_mib(component: Component) -> int | None:
-    """Return the size of the cluster's data in MiB, or None if no server of etcd says."""
-    statuses = etcdctl.statuses(component, etcdctl.environment(component)).values()
-    return next((round(status["dbSize"] / MIB) for status in statuses), None)
-
-
 def keep(component: Component, label: str) -> str | None:
     """
     Save and verify a snapshot with ``label`` in its name, and prune the oldest. Returns its path; None if the pillar keeps none.
@@ -113,7 +107,7 @@ def keep(component: Component, label: str) -> str | None:
     return target
 
 
-def of_files(directory: str, target: str) -> str:
+def of_files(directory: str, target: str) -> None:
     """Make a snapshot of a stopped member from its directory ``member``. Like etcd's own, it ends with the data's SHA-256."""
     total, source = hashlib.sha256(), os.path.join(directory, "snap/db")
     _refuse_too_large(os.path.getsize(source) / MIB, os.path.dirname(target), None)
@@ -122,7 +116,6 @@ def of_files(directory: str, target: str) -> str:
             total.update(piece)
             copy.write(piece)
         copy.write(total.digest())
-    return target
 
 
 def facts(component: Component, path: str) -> dict[str, Any]:

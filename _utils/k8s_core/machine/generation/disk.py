@@ -90,11 +90,6 @@ def promoted_at(home: str) -> float | None:
     return None
 
 
-def sha256(home: str, file: str, link: str = "live") -> str:
-    with open(os.path.join(home, link, file), "rb") as handle:
-        return hashlib.sha256(handle.read()).hexdigest()
-
-
 def target(home: str, link: str) -> str | None:
     with suppress(OSError):
         return os.path.basename(os.readlink(os.path.join(home, link)))

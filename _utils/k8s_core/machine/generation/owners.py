@@ -97,13 +97,12 @@ def drift_of(component: Component) -> dict[str, Any]:
     return changes
 
 
-def fix_ownership(component: Component) -> list[str]:
-    """Fix all that ``drift_of`` looks for, without its limit, and return the paths. FormulaError names the rest afterwards."""
-    fixed, errors = [], []
+def fix_ownership(component: Component) -> None:
+    """Fix all that ``drift_of`` looks for, without its limit. FormulaError names the rest afterwards."""
+    errors = []
     for path, old, new, fix in _drifts(component):
         try:
             fix()
-            fixed.append(path)
         except OSError as exc:
             if isinstance(exc, FileNotFoundError) and old:  # a component's own file that is gone meanwhile
                 continue
@@ -112,14 +111,13 @@ def fix_ownership(component: Component) -> list[str]:
             errors.append(str(exc))
     if errors:
         raise FormulaError(errors[0] + (f" (and {len(errors) - 1} more like it)" if errors[1:] else ""))
-    return fixed
 
 
 def users(component: Component) -> set[int]:
     """Return the IDs of the declared user and of those that the component's generations run as."""
     units = map(files.text, glob.glob(f"{glob.escape(component['home'])}/generations/*/unit"))
     names = {component["user"], *(name.strip() for unit in units for name in re.findall(r"^User=(.*)$", unit, re.M))}
-    return {number for name in names if (number := _id(pwd.getpwnam, name)) is not None}
+    return {number for name in names if (number := id_of(pwd.getpwnam, name)) is not None}
 
 
 def permissions(paths: Iterable[str]) -> dict[str, list[int]]:
@@ -164,7 +162,7 @@ def _knowable(component: Component) -> bool:
     if not disk.is_installed(component):
         return False
     user = _account(component).user
-    return user in (component["unit"]["Service"].get("User"), component["user"]) or _id(pwd.getpwnam, user) is not None
+    return user in (component["unit"]["Service"].get("User"), component["user"]) or id_of(pwd.getpwnam, user) is not None
 
 
 def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
@@ -242,7 +240,8 @@ def _account(component: Component) -> Account:
     return Account((service.get("User") or "root").strip(), (service.get("Group") or "").strip() or component["group"])
 
 
-def _id(look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], name: str) -> int | None:
+def id_of(look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], name: str) -> int | None:
+    """Return the ID of a user or group, which may be given as a number; None if it does not exist."""
     with suppress(KeyError):
         return int(look_up(name)[2])
     return int(name) if name.isdecimal() else None
@@ -250,7 +249,7 @@ def _id(look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], name: st
 
 def _known_ids(owner: Account) -> tuple[int | None, int | None]:
     """Return user id and group id of an account; None for what does not exist (yet)."""
-    return _id(pwd.getpwnam, owner.user), _id(grp.getgrnam, owner.group)
+    return id_of(pwd.getpwnam, owner.user), id_of(grp.getgrnam, owner.group)
 
 
 def ids(owner: Account) -> tuple[int, int]:

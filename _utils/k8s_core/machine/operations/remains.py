@@ -15,6 +15,7 @@ from k8s_core.machine.cluster import identity, revision
 from k8s_core.machine.etcd import datadir, exchange, snapshot, survey
 from k8s_core.machine.generation import adoption, belongings, build, disk
 from k8s_core.machine.operations import departure, leftovers, quarantine
+from k8s_core.machine.probe import damage
 from k8s_core.machine.rehearsal import sandbox, scratch
 from k8s_core.model.backups import backup
 from k8s_core.model.config import schema
@@ -91,7 +92,7 @@ def _doubt(client: Component, prefix: str) -> str:
     """Return why etcd is not known to have a quorum with this controller's data, or "". Raises if it cannot be asked."""
     access, known = etcdctl.environment(client), identity.remembered(client)
     if client["name"] == "etcd":
-        live, cluster = _as_live(client), survey.survey(client)
+        live, cluster = damage.as_live(client), survey.survey(client)
         would_leave = client["job"].test and "quorum" not in client["ignore"]
         if reason := transition.dependence(None if would_leave else datadir.member(live), cluster):
             return reason
@@ -175,10 +176,6 @@ def foreign(components: Components) -> Iterator[str]:
 def _client(components: Components) -> Component:
     """Return the component that is uninstalled last. Its generation has the certificate with which etcd is asked."""
     return components.get("etcd") or components.get(API) or next(iter(components.values()))
-
-
-def _as_live(etcd: Component) -> Component:
-    return {**etcd, "settings": disk.flags(etcd["home"]) or etcd["settings"]}
 
 
 def _data_in(directory: str, *names: str) -> list[str]:

@@ -7,10 +7,10 @@ Only the status 200 counts, and only with the certificate of the live generation
 import os
 import re
 import shlex
-import ssl
 import time
 from collections.abc import Callable
 
+from cryptography.hazmat.primitives.serialization import Encoding
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -25,7 +25,8 @@ from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Check, Finding, failed
 from k8s_core.model.util import clock, net
-from k8s_core.system import https, processes, waiting
+from k8s_core.system import checksums, https, processes, waiting
+from k8s_core.system.pki import issue
 from k8s_core.system.waiting import Deadline
 
 FULL_LOOK_S = 2
@@ -191,8 +192,8 @@ def _check_apiserver(api: Component, flags: Settings, thorough: bool) -> None:
     if "stands_for" not in api and (error := identity.differs(api)):
         raise FormulaError(error)
     if thorough and is_on(flags.get("encryption-provider-config-automatic-reload")):
-        wanted = "sha256:" + disk.sha256(api["home"], os.path.basename(flags["encryption-provider-config"]))
-        if wanted not in CONFIG_HASH.findall(client.send("/metrics", probe=True)["body"]):
+        path = os.path.join(api["home"], "live", os.path.basename(flags["encryption-provider-config"]))
+        if f"sha256:{checksums.digests(path)['sha256']}" not in CONFIG_HASH.findall(client.send("/metrics", probe=True)["body"]):
             raise FormulaError("the encryption configuration in use is not the live one")
 
 
@@ -202,7 +203,7 @@ def _expect_ok(component: Component, flags: Settings, response: https.Response, 
     if response["status"] != 200:
         reasons = "; ".join(_with_reason(component, line) for line in failed_checks)
         raise FormulaError(f"{path} returned {response['status']} {reasons or apiserver.error_of(response)[:200]}")
-    if certificate and response["certificate"] != _first_certificate(certificate):
+    if certificate and response["certificate"] != issue.read_certificate(certificate).public_bytes(Encoding.DER):
         raise FormulaError("it serves a certificate other than the live one")
     if component["name"] == "etcd" and '"health":"true"' not in response["body"]:
         raise FormulaError(f"{path} returned {response['body'].strip()[:200]}")
@@ -217,12 +218,6 @@ def _with_reason(component: Component, line: str) -> str:
             if response["status"] == 500:
                 return line.replace("reason withheld", response["body"].strip().removeprefix("internal server error: ")[:500])
     return line
-
-
-def _first_certificate(path: str) -> bytes:
-    end = "-----END CERTIFICATE-----"
-    with open(path, encoding="utf-8") as handle:
-        return ssl.PEM_cert_to_DER_cert(handle.read().partition(end)[0] + end)
 
 
 def _leader(component: Component) -> str | None:

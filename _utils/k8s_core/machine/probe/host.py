@@ -10,7 +10,7 @@ from k8s_core.machine.probe import foreign, inherited, space
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.util.paths import holds
-from k8s_core.system import files, observations, processes
+from k8s_core.system import files, mounts, observations, processes
 
 
 def findings(installed: Components) -> list[Finding]:
@@ -49,7 +49,7 @@ def _wrong_mounts(components: Components, started: set[str], written: set[str]) 
                 points.setdefault(_mount_point(path), []).append(path)
         for point, affected in points.items():
             errors.append(f"{', '.join(affected)}: {point} is mounted {option}, so nothing could be {harm} there. {advice}.")
-    volatile, logs = _in_memory(), {component["log_dir"] for component in components.values()}
+    volatile, logs = mounts.in_memory(), {component["log_dir"] for component in components.values()}
     for path in sorted(written):
         point = _mount_point(path)
         if point in volatile and not any(holds(log, path) for log in logs):
@@ -104,12 +104,6 @@ def _unmounted() -> dict[str, str]:
         for unit in units
         if unit.get("Where") and unit.get("ActiveState") in ("inactive", "failed") and not os.path.ismount(unit["Where"])
     }
-
-
-def _in_memory() -> set[str]:
-    """Return the mount points whose files no disk has."""
-    mounts = (line.split() for line in files.text("/proc/self/mounts").splitlines())
-    return {fields[1] for fields in mounts if fields[2] in ("tmpfs", "ramfs")}
 
 
 def _mount_point(path: str) -> str:

@@ -7,8 +7,7 @@ import re
 import shlex
 from collections.abc import Mapping
 
-from k8s_core.errors import suppress
-from k8s_core.machine.generation import disk, service
+from k8s_core.machine.generation import disk, owners, service
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.system import files, observations, processes
@@ -94,7 +93,7 @@ def _damaged_files(component: Component, unit: Process) -> list[Finding]:
         errors.append("its unit was changed")
     elif not unit.enabled and any(component["unit"].get("Install", {}).values()):
         errors.append("its unit is not enabled")
-    if not _has_account(unit.user or "root"):
+    if owners.id_of(pwd.getpwnam, unit.user or "root") is None:
         errors.append("its account is gone")
     findings = [Finding(Cause.DAMAGED_FILES, f"{name}: {'; '.join(errors)}.")] if errors else []
     for flag, path in disk.flags(home).items():
@@ -103,9 +102,3 @@ def _damaged_files(component: Component, unit: Process) -> list[Finding]:
             detail = f"{name} would not start again: {', '.join(paths)} (--{flag}) is missing. Restore it."
             findings += [Finding(Cause.HOST_SETTING, detail, f"ls -l {shlex.quote(os.path.dirname(paths[0]))}")] if paths else []
     return findings
-
-
-def _has_account(user: str) -> bool:
-    with suppress(KeyError):
-        return user.isdigit() or bool(pwd.getpwnam(user))
-    return False

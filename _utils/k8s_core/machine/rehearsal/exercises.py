@@ -219,7 +219,7 @@ def _is_signed(api: Component, name: str) -> bool:
     return bool((_get(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate"))
 
 
-def _create_pod(api: Component, name: str, profile: str, account: str | None, deadline: Deadline) -> dict[str, Any]:
+def _create_pod(api: Component, name: str, profile: str, account: str | None, deadline: Deadline) -> None:
     """
     Create a pod that no node can take; also the account it needs, if nobody else makes it.
 
@@ -233,7 +233,7 @@ def _create_pod(api: Component, name: str, profile: str, account: str | None, de
     spec = {**POD, "nodeSelector": {"rehearsal": name}, "schedulerName": profile, "priorityClassName": name}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
     with _failing(api, "a Pod cannot be created"):
-        return create(Client(api), f"/api/v1/namespaces/{name}/pods", pod, deadline)
+        create(Client(api), f"/api/v1/namespaces/{name}/pods", pod, deadline)
 
 
 def create(client: Client, path: str, document: dict[str, Any], deadline: Deadline) -> dict[str, Any]:

@@ -12,10 +12,9 @@ import urllib.parse
 from collections.abc import Iterator
 from typing import Any
 
-import yaml
-
 from k8s_core.errors import suppress
 from k8s_core.machine.generation import disk, live
+from k8s_core.model.adoption import inspection
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.formats import go_yaml
@@ -103,10 +102,7 @@ def _unreachable(kubeconfig: str) -> Iterator[tuple[str, str]]:
 
 def _document(path: str) -> dict[str, Any]:
     """Return the content of a file; {} if none can be read, as the API server says itself."""
-    with suppress(yaml.YAMLError):
-        document = yaml.safe_load(files.text(path))
-        return document if isinstance(document, dict) else {}
-    return {}
+    return inspection.document(files.text(path))
 
 
 def _webhooks(authorization: dict[str, Any], before: str = "") -> list[dict[str, Any]]:

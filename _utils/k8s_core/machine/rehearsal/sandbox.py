@@ -215,7 +215,7 @@ def adapt(component: Component, generation: str, changed: dict[str, str | None])
     return {**staged, "unit_name": UNIT.format(component["name"]), "since": time.monotonic() - 1}
 
 
-def start(component: Component, data: str | None = None, environment: dict[str, str] | None = None) -> str:
+def start(component: Component, data: str | None = None, environment: dict[str, str] | None = None) -> None:
     """
     Start a component's own unit with the sandbox's home, log directories and network, and do not wait for it.
 
@@ -252,10 +252,10 @@ def start(component: Component, data: str | None = None, environment: dict[str, 
     }
     service = {key: value for key, value in service.items() if value != []}
     unit = {"Unit": {"Description": f"Rehearsal of {component['name']}"}, "Service": service}
-    return _start_unit(component["unit_name"], script.unit_text(unit))
+    _start_unit(component["unit_name"], script.unit_text(unit))
 
 
-def start_plain_etcd(component: Component, data: str) -> str:
+def start_plain_etcd(component: Component, data: str) -> None:
     """
     Start a throw-away etcd without TLS as the API server ``component``'s user, for a cluster with an external etcd.
 
@@ -289,10 +289,9 @@ def start_plain_etcd(component: Component, data: str) -> str:
         **_low_priority(component),
     }
     unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
-    name = _start_unit(UNIT.format("etcd"), script.unit_text(unit))
+    _start_unit(UNIT.format("etcd"), script.unit_text(unit))
     access = etcdctl.access_to(ADMIN_URL, None, certificate, key)
     _etcdctl(component["etcdctl"], ["auth", "disable", "--insecure-skip-tls-verify"], access, timeout_s=START_S, dial_s=START_S)
-    return name
 
 
 def duration_s(component: Component) -> float:
@@ -347,10 +346,9 @@ def _lock(timeout_s: float) -> None:
     raise FormulaError(f"another rehearsal of this controller holds {PLACE}.lock")
 
 
-def _start_unit(name: str, text: str) -> str:
+def _start_unit(name: str, text: str) -> None:
     _install(f"{name}.service", text)
     _checked(["systemctl", "start", "--no-block", f"{name}.service"])
-    return name
 
 
 def _install(name: str, text: str) -> None:

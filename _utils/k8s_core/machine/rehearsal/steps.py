@@ -271,9 +271,8 @@ def data_mib(components: Components) -> int:
     for component in stamps.sources(components):
         if component["rehearsal"]["data"] == "empty" or component["rehearsal"]["directory"]:
             return 0
-        with suppress(CommandExecutionError):
-            if size := snapshot.size_mib(component):
-                return size
+        if size := next((round(usage.size / MIB) for usage in quota.ask(component, everybody=False)), 0):
+            return size
     return 0
 
 

@@ -8,9 +8,9 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.system import processes
 
 
-def stop_and_promote(component: Component) -> str:
+def stop_and_promote(component: Component) -> None:
     """
-    Stop a component and promote its declared generation, which passed its rehearsal; nothing starts. Returns the generation.
+    Stop a component and promote its declared generation, which passed its rehearsal; nothing starts.
 
     ``good`` stays where it is, so the next run gates what was started meanwhile, and can roll back.
     """
@@ -22,7 +22,6 @@ def stop_and_promote(component: Component) -> str:
     store.promote(component["home"], generation)
     service.install_unit(component)
     owners.fix_ownership(component)
-    return generation
 
 
 def start(components: Components) -> list[str]:

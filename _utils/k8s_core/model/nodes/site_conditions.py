@@ -7,6 +7,7 @@ from typing import Any
 
 from k8s_core.model.config.grammar.condition_values import PART
 from k8s_core.model.config.sections import WaveCondition
+from k8s_core.model.keys.review import name_of
 
 MAX_OBJECTS, MAX_VALUE_CHARS = 10, 80  # a rebuild can involve thousands of volumes
 
@@ -33,7 +34,7 @@ def unmet(condition: WaveCondition, objects: Iterable[Mapping[str, Any]] | None)
     if objects is None:
         return [f"the API serves no {_subject(condition)}. Check api_version, resource and namespace"]
     field = condition["field"]
-    values = {_name(entry): _value(entry, field) for entry in objects}
+    values = {name_of(entry): _value(entry, field) for entry in objects}
     if not values:
         return [f"there are no {_subject(condition)}"]
     if all(value is None for value in values.values()):
@@ -72,10 +73,6 @@ def _text(value: object) -> str:
 def _shown(text: str) -> str:
     """Return a value for a message. Whoever can write the object chooses it, so control characters are escaped."""
     return text if re.fullmatch(rf"[\w./-]{{1,{MAX_VALUE_CHARS}}}", text) else json.dumps(text[:MAX_VALUE_CHARS])
-
-
-def _name(entry: Mapping[str, Any]) -> str:
-    return "/".join(filter(None, (entry["metadata"].get("namespace"), entry["metadata"]["name"])))
 
 
 def _subject(condition: WaveCondition) -> str:

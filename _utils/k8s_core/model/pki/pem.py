@@ -108,7 +108,7 @@ def problems(
     if now < leaf.not_valid_before_utc:
         errors.append(f"it is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC (is the clock right?)")
     if key is not None:
-        errors += _key_problems(leaf, key)
+        errors += _key_problems(certificate, key)
     if authority is not None:
         errors += _authority_problems(chain, authority, now)
     if usage:
@@ -290,13 +290,10 @@ def public_bytes(key: PublicKeyTypes) -> bytes:
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
-def _key_problems(leaf: x509.Certificate, key: str) -> list[str]:
+def _key_problems(certificate: str, key: str) -> list[str]:
     if problem := key_problem(key):
         return [f"its key is {problem}"]
-    private = serialization.load_pem_private_key(key.encode(), password=None)
-    if public_bytes(private.public_key()) != public_bytes(leaf.public_key()):
-        return ["the key belongs to another certificate"]
-    return []
+    return [] if is_pair(certificate, key) else ["the key belongs to another certificate"]
 
 
 def _authority_problems(chain: list[x509.Certificate], authority: str, now: datetime.datetime) -> list[str]:

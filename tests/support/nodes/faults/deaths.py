@@ -18,7 +18,7 @@ HOOKED = tuple(
     for name in ("clients/progress", "rehearsal/sandbox", "rehearsal/exercises", "etcd/snapshot", "etcd/members")
 )
 REHEARSAL = (  # what a rehearsal calls, in its order
-    "sandbox.build", "snapshot.size_mib", "snapshot.save", "sandbox.bound", "sandbox.restore", "sandbox.adapt", "sandbox.start",
+    "sandbox.build", "snapshot.save", "sandbox.bound", "sandbox.restore", "sandbox.adapt", "sandbox.start",
     "sandbox.leave_out", "sandbox.inside", "exercises.apiserver", "exercises.controllers", "sandbox.leave",
 )  # fmt: skip
 # Appended to copies of modules on the lab's master, never a part of the formula: what happens at a named moment.
