@@ -20,7 +20,7 @@ from k8s_core.model.config.types import Components, ControllerConfig
 from k8s_core.model.controllers.status import ControllerStatus
 from k8s_core.model.runs.call import CallOptions
 from k8s_core.model.runs.view import View
-from k8s_core.system import calls, deployed, pillar, salt_minion
+from k8s_core.system import calls, deployed, pillar, salt_minion, waiting
 from k8s_core.system.calls import offer, offer_with
 from k8s_core.system.loader import CALL
 
@@ -97,7 +97,7 @@ def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[s
 def settle() -> None:
     """Wait until an API server that has just started admits the same requests as the other API servers."""
     if api := _components().get(schema.API):
-        admission.wait(api)
+        waiting.pause(admission.delay_s(api))
 
 
 # Reports

@@ -12,9 +12,7 @@ from k8s_core.machine.etcd import quota, snapshot, survey
 from k8s_core.machine.generation import adoption
 from k8s_core.model.backups import backup
 from k8s_core.model.backups.backup import SnapshotSource
-from k8s_core.model.backups.results import (
-    Scan,
-)
+from k8s_core.model.backups.results import Scan
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
 from k8s_core.system import files, observations, run

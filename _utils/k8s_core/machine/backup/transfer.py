@@ -18,12 +18,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import packing
 from k8s_core.machine.etcd import snapshot
 from k8s_core.model.backups import backup, sealed
-from k8s_core.model.backups.results import (
-    Offer,
-    Parcel,
-    Receiver,
-    WindowRequest,
-)
+from k8s_core.model.backups.results import Offer, Parcel, Receiver, WindowRequest
 from k8s_core.model.config.types import Components
 from k8s_core.model.util.job import Job
 from k8s_core.system import backups, checksums, files, observations

@@ -3,7 +3,6 @@
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster.encrypted import BUILT_IN
 from k8s_core.model.config.types import Instance
-from k8s_core.system import waiting
 
 DISCOVERY_S = 32  # an API server renews the discovery of its admission plugins every 30 s, and retries policies every second
 GROUP = "/apis/admissionregistration.k8s.io"
@@ -19,10 +18,6 @@ def delay_s(api: Instance) -> int:
             if any(binding["spec"].get("policyName") in custom for binding in (bindings or {}).get("items", [])):
                 return DISCOVERY_S
     return 0
-
-
-def wait(api: Instance) -> None:
-    waiting.pause(delay_s(api))
 
 
 def _is_custom(kind: dict[str, str] | None) -> bool:

@@ -11,9 +11,7 @@ from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.etcd import snapshot
 from k8s_core.machine.rehearsal import sandbox, steps
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
-from k8s_core.model.backups.results import (
-    SnapshotFacts,
-)
+from k8s_core.model.backups.results import SnapshotFacts
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components
 from k8s_core.model.keys import configuration

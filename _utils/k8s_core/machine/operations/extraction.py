@@ -16,9 +16,7 @@ from k8s_core.machine.operations import drill
 from k8s_core.machine.rehearsal import sandbox, steps
 from k8s_core.model.backups.extraction import Extraction
 from k8s_core.model.backups.resources import Object, Resource, Selection
-from k8s_core.model.backups.results import (
-    Extracted,
-)
+from k8s_core.model.backups.results import Extracted
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.util import messages

@@ -17,13 +17,7 @@ from k8s_core.machine.etcd import exchange, members, snapshot
 from k8s_core.machine.generation import disk
 from k8s_core.machine.operations import drill
 from k8s_core.machine.rehearsal import stamps
-from k8s_core.model.backups.results import (
-    PartReceiver,
-    Payload,
-    Receiver,
-    SavedSnapshot,
-    Scan,
-)
+from k8s_core.model.backups.results import PartReceiver, Payload, Receiver, SavedSnapshot, Scan
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.util.job import Job

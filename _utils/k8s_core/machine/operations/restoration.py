@@ -20,9 +20,7 @@ from k8s_core.machine.rehearsal import sandbox, steps
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
 from k8s_core.model.backups import restore
 from k8s_core.model.backups.restore import RestoreNote, RestoreRehearsal, RestoreState
-from k8s_core.model.backups.results import (
-    SnapshotFacts,
-)
+from k8s_core.model.backups.results import SnapshotFacts
 from k8s_core.model.config import schema
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.config.types import Component, Components, Settings

@@ -17,10 +17,7 @@ from k8s_core.master.minions import orders, remote
 from k8s_core.model.backups import manifests
 from k8s_core.model.backups.backup import Contents
 from k8s_core.model.backups.resources import Selection
-from k8s_core.model.backups.results import (
-    Extracted,
-    Payload,
-)
+from k8s_core.model.backups.results import Extracted, Payload
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.types import Config
 from k8s_core.model.formats import go_yaml

@@ -17,10 +17,7 @@ from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions import orders, remote
 from k8s_core.master.state.task_log import TaskLog
 from k8s_core.model.backups import backup
-from k8s_core.model.backups.results import (
-    SavedSnapshot,
-    Scan,
-)
+from k8s_core.model.backups.results import SavedSnapshot, Scan
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.controllers import tasks

@@ -11,9 +11,7 @@ from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.model.backups.manifests import Omission
 from k8s_core.model.backups.resources import Selection
-from k8s_core.model.backups.results import (
-    Extracted,
-)
+from k8s_core.model.backups.results import Extracted
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import clock
 from k8s_core.system import files

@@ -21,9 +21,7 @@ from k8s_core.master.pki import material
 from k8s_core.master.state import restoring
 from k8s_core.master.state.restoring import RestorePlan
 from k8s_core.model.backups.backup import Contents
-from k8s_core.model.backups.results import (
-    SavedSnapshot,
-)
+from k8s_core.model.backups.results import SavedSnapshot
 from k8s_core.model.config.types import Config
 from k8s_core.model.runs import request
 from k8s_core.model.runs.result import Outcome, Result

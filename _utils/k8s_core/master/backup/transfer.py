@@ -26,13 +26,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions import orders, remote
 from k8s_core.model.backups import backup, sealed
-from k8s_core.model.backups.results import (
-    Offer,
-    Parcel,
-    Payload,
-    Receiver,
-    WindowRequest,
-)
+from k8s_core.model.backups.results import Offer, Parcel, Payload, Receiver, WindowRequest
 from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files
