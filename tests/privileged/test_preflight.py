@@ -425,10 +425,10 @@ def test_binary_is_asked_about_a_generation_once_in_each_deploy(node, components
 
 def test_help_is_read_as_data(scheduler):
     said = accepted.options(scheduler()["binary"])
-    assert said["gates"] == {"WatchList": {"stage": "BETA", "default": True}, "SizeMemory": {"stage": "ALPHA", "default": False}}
+    assert said["gates"] == ["WatchList", "SizeMemory"]
     assert said["plugins"] == ["NodeRestriction", "PodSecurity"]
-    assert said["flags"]["old-one"] == {"type": "string", "help": "DEPRECATED: gone soon.", "deprecated": True}
-    assert [name for name, flag in said["flags"].items() if flag["deprecated"]] == ["old-one"]
+    assert said["flags"]["old-one"] == {"type": "string", "help": "DEPRECATED: gone soon."}
+    assert [name for name, flag in said["flags"].items() if accepted.DEPRECATED.search(flag["help"])] == ["old-one"]
 
 
 def test_what_help_says_of_a_deprecated_flag_is_quoted_whole(node, scheduler):

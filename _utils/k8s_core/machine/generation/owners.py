@@ -97,12 +97,13 @@ def drift_of(component: Component) -> dict[str, Any]:
     return changes
 
 
-def fix_ownership(component: Component) -> None:
-    """Fix all that ``drift_of`` looks for, without its limit. FormulaError names the rest afterwards."""
-    errors = []
+def fix_ownership(component: Component) -> list[str]:
+    """Fix all that ``drift_of`` looks for, without its limit, and return the paths. FormulaError names the rest afterwards."""
+    fixed, errors = [], []
     for path, old, new, fix in _drifts(component):
         try:
             fix()
+            fixed.append(path)
         except OSError as exc:
             if isinstance(exc, FileNotFoundError) and old:  # a component's own file that is gone meanwhile
                 continue
@@ -111,6 +112,7 @@ def fix_ownership(component: Component) -> None:
             errors.append(str(exc))
     if errors:
         raise FormulaError(errors[0] + (f" (and {len(errors) - 1} more like it)" if errors[1:] else ""))
+    return fixed
 
 
 def users(component: Component) -> set[int]:

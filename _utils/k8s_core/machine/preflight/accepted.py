@@ -17,7 +17,7 @@ from k8s_core.model.util import messages
 from k8s_core.system import confined
 
 FLAG = re.compile(r"^ {2,6}(?:-\w, )?--([a-z0-9][\w.-]*)(?: (\S+))?(?: {2,}(.*))?$")
-GATE = re.compile(r"\b(\w+)=(?:true\|false|false\|true) \((\w+) - default=(true|false)\)")
+GATE = re.compile(r"\b(\w+)=(?:true\|false|false\|true) \(\w+ - default=(?:true|false)\)")
 PLUGINS = re.compile(r"Comma-delimited list of admission plugins: ([\w, ]+)\.")
 DEPRECATED = re.compile(r"^DEPRECATED:?\s*|\bDeprecated in v")
 ADMISSION = ("enable-admission-plugins", "disable-admission-plugins")
@@ -38,20 +38,14 @@ def options(binary: str) -> Known:
     current = None
     for line in process["output"].splitlines():
         if match := FLAG.match(line):
-            current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or "", "deprecated": False}
+            current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or ""}
         elif current is not None and line.startswith("    "):
             current["help"] = f"{current['help']} {line.strip()}".strip()
     if not flags:
         raise confined.Damaged(f"{binary} --help listed no flags (status {process['status']}): is it damaged?")
-    for flag in flags.values():
-        flag["deprecated"] = bool(DEPRECATED.search(flag["help"]))
     helps = {name: flag["help"] for name, flag in flags.items()}
     gates, plugins = GATE.findall(helps.get("feature-gates", "")), PLUGINS.search(helps.get(ADMISSION[0], ""))
-    return {
-        "flags": flags,
-        "gates": {name: {"stage": stage, "default": default == "true"} for name, stage, default in gates},
-        "plugins": plugins[1].split(", ") if plugins else [],
-    }
+    return {"flags": flags, "gates": gates, "plugins": plugins[1].split(", ") if plugins else []}
 
 
 def problems(component: Component, directory: str) -> list[Finding]:
@@ -158,6 +152,6 @@ def _deprecated(component: Component, known: Known) -> list[str]:
         f"{known['flags'][flag]['help'].removeprefix('DEPRECATED').lstrip(': ')[:200]}"
         for flag in component["settings"]
         if flag in known["flags"]
-        and known["flags"][flag]["deprecated"]
+        and DEPRECATED.search(known["flags"][flag]["help"])
         and (component["name"], flag) not in DEPRECATED_ON_PURPOSE
     ]

@@ -48,14 +48,13 @@ STREAMS = ("/dev/null", "/dev/stdout", "/dev/stderr")
 class Flag(TypedDict):
     type: str
     help: str
-    deprecated: bool
 
 
 class Known(TypedDict):
     """What a binary says in ``--help``."""
 
     flags: dict[str, Flag]
-    gates: dict[str, dict[str, Any]]  # by name: stage and default
+    gates: list[str]
     plugins: list[str]  # of admission
 
 
