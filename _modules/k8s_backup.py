@@ -13,7 +13,7 @@ from k8s_core.machine.backup import scheduled, transfer
 from k8s_core.machine.operations import drill as drills
 from k8s_core.machine.operations import extraction, orders, restoration
 from k8s_core.model.backups.backup import Listing
-from k8s_core.model.backups.results import Offer
+from k8s_core.model.backups.results import OfferedFile
 from k8s_core.model.config.types import Components, ControllerConfig
 from k8s_core.model.controllers.tasks import Task
 from k8s_core.model.runs.call import Call, CallOptions
@@ -55,7 +55,7 @@ def listed() -> Listing:
 
 
 @offer
-def stored(file: str) -> Offer:
+def stored(file: str) -> OfferedFile:
     """Make a scheduled backup ready to be fetched."""
     directory = _config()["backups"]["directory"]
     with orders.exclusive(flushes=False):

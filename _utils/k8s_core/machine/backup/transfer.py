@@ -18,7 +18,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.backup import packing
 from k8s_core.machine.etcd import snapshot
 from k8s_core.model.backups import backup, sealed
-from k8s_core.model.backups.results import Offer, Parcel, Receiver, WindowRequest
+from k8s_core.model.backups.results import OfferedFile, Parcel, Receiver, WindowRequest
 from k8s_core.model.config.types import Components
 from k8s_core.model.util.job import Job
 from k8s_core.system import backups, checksums, files, observations
@@ -39,7 +39,7 @@ def public_key() -> str:
     return sealed.public(bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
-def offer(path: str, sha256: str = "") -> Offer:
+def offer(path: str, sha256: str = "") -> OfferedFile:
     """Return what the master needs to fetch a file."""
     return {"path": path, "size": os.path.getsize(path), "sha256": sha256 or _sha256(path), "public": public_key()}
 

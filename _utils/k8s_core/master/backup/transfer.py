@@ -26,7 +26,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.master.minions import orders, remote
 from k8s_core.model.backups import backup, sealed
-from k8s_core.model.backups.results import Offer, Parcel, Payload, Receiver, WindowRequest
+from k8s_core.model.backups.results import OfferedFile, Parcel, Payload, Receiver, WindowRequest
 from k8s_core.model.backups.sealed import PIECE
 from k8s_core.model.util.units import MIB
 from k8s_core.system import backups, checksums, files
@@ -75,7 +75,7 @@ class TransferProgress:
             raise Stopped
 
 
-def fetch(run: Run, minion: str, offer: Offer, target: str) -> None:
+def fetch(run: Run, minion: str, offer: OfferedFile, target: str) -> None:
     """Fetch the file that a controller offers to the path ``target``. After an interruption, only the rest is fetched."""
     partial = f"{target}.part"
     try:
@@ -91,7 +91,7 @@ def fetch(run: Run, minion: str, offer: Offer, target: str) -> None:
     files.move(partial, target)
 
 
-def stream(run: Run, minion: str, offer: Offer, write: Write, present: Iterable[bytes] = ()) -> None:
+def stream(run: Run, minion: str, offer: OfferedFile, write: Write, present: Iterable[bytes] = ()) -> None:
     """
     Pass the content of the file that a controller offers to ``write``, as it arrives, except for its ``present`` beginning.
 
@@ -117,7 +117,7 @@ def stream(run: Run, minion: str, offer: Offer, write: Write, present: Iterable[
             raise ValueError("its checksum differs")
 
 
-def _offered_size(minion: str, offer: Offer) -> int:
+def _offered_size(minion: str, offer: OfferedFile) -> int:
     with _distrusting(minion):
         if (size := int(offer["size"])) < 0:
             raise ValueError("its size is negative")
@@ -133,7 +133,7 @@ def _distrusting(minion: str) -> Iterator[None]:
         raise FalseOffer(f"{minion} did not send the file that it offered: {exc}. Run this again.") from exc
 
 
-def _receive(run: Run, minion: str, offer: Offer, position: Callable[[], int], take: Write) -> None:
+def _receive(run: Run, minion: str, offer: OfferedFile, position: Callable[[], int], take: Write) -> None:
     """Pass the pieces of a file to ``take`` in their order, until ``position`` is at its end."""
     opts, failures, size = run.transport.opts, 0, int(offer["size"])
     limit = int(opts.get("file_recv_max_size", 0)) * MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
@@ -158,7 +158,7 @@ def _receive(run: Run, minion: str, offer: Offer, position: Callable[[], int], t
         progress.reached(position())
 
 
-def _window(offer: Offer, offset: int, end: int) -> Window:
+def _window(offer: OfferedFile, offset: int, end: int) -> Window:
     """Return what asks a controller for a window, and the window's key."""
     key = sealed.new_key()
     return {"offset": offset, "end": end, "key": sealed.wrap(key, offer["public"]), "name": ""}, key

@@ -8,7 +8,7 @@ Payload = Literal["snapshot", "encryption"]
 Scan = Literal["never", "without majority", "always"]  # when the members of a large etcd hash all their data
 
 
-class Offer(TypedDict):
+class OfferedFile(TypedDict):
     """Holds what the master needs to fetch a file."""
 
     path: str
@@ -26,7 +26,7 @@ class SnapshotFacts(TypedDict, total=False):
     hash: int
 
 
-class SavedSnapshot(Offer, SnapshotFacts, total=False):
+class SavedSnapshot(OfferedFile, SnapshotFacts, total=False):
     """Describes a snapshot that is ready to be fetched, and where it comes from."""
 
     member: str
@@ -42,7 +42,7 @@ class SavedSnapshot(Offer, SnapshotFacts, total=False):
 class Extracted(TypedDict):
     """Describes the objects that a controller has read from a backup. It stays in the job cache, so it has no content."""
 
-    offer: Offer
+    offer: OfferedFile
     count: int
     omitted: dict[str, dict[str, int]]  # by reason and resource
     notes: list[str]
