@@ -2,7 +2,6 @@
 
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.errors import FormulaError
@@ -32,7 +31,7 @@ from k8s_core.model.runs.request import Request, command
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
 
-TITLE = "Check the adoption"
+TITLE, END = "Check the adoption", "Delete the generations that had a CA key"
 REHEARSAL = "rehearsal"  # for ``until``
 # etcd is adopted last: kubeadm's API server uses only its local member, while the formula's API server uses all members.
 ORDER = [
@@ -62,14 +61,6 @@ def generate(declaration: Declaration, controllers: Sequence[str]) -> dict[str, 
     texts = {"file": report.pillar_file(proposed.pillar), "report": report.text(inspections, findings)}
     changes = [f"{name}: {line}" for name, lines in findings["changes"].items() for line in lines]
     return {"pillar": {PILLAR: proposed.pillar}, **findings, "changes": changes, **texts}
-
-
-@dataclass(frozen=True)
-class Remains:
-    """Holds what the controllers still have of the former installer when the adoption is finished."""
-
-    controllers: list[str]
-    report: str
 
 
 def begins(run: Run) -> bool:
@@ -209,7 +200,7 @@ def remove_predecessors(run: Run) -> Iterator[Step]:
     remains = report.remains(inspections, verdicts, config["etcd"]["managed"])
     if request.is_preview:
         yield question(TITLE, f"{FINISH} {NEW_SIGNER}\n{remains}" if certificates.signs(config) else f"{FINISH}\n{remains}")
-    run.keep(Remains(controllers, remains))
+    run.keep(steps.EndAdoption(END, controllers, remains))
     sources = {
         controller: {
             path: text
@@ -228,10 +219,9 @@ def remove_predecessors(run: Run) -> Iterator[Step]:
     yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
 
 
-@phase("Delete the generations that had a CA key")
+@phase(END)
 def end(run: Run) -> Iterator[Step]:
-    remains = run.kept(Remains)
-    yield steps.EndAdoption("Delete the generations that had a CA key", remains.controllers, remains.report)
+    yield run.kept(steps.EndAdoption)
 
 
 @phase("Check the way back")

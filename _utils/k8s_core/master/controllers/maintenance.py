@@ -8,7 +8,7 @@ from k8s_core.master.controllers import access, pinning
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.phases import HEALTH
 from k8s_core.master.controllers.steps import Apply, CheckHealth, options
-from k8s_core.master.controllers.upgrade import MigrateObjects, api_releases
+from k8s_core.master.controllers.upgrade import api_releases
 from k8s_core.master.engine.step import Run, Step, phase, refusal, warning
 from k8s_core.model.config.parse import normalise
 from k8s_core.model.config.schema import API, PILLAR
@@ -63,11 +63,6 @@ def require_one_release(run: Run) -> Iterator[Step]:
         listed = ", ".join(f"{controller} has {release}" for controller, release in releases.items())
         advice = f"Finish the upgrade first.\n  Next: {command(run.request, 'deploy')}"
         yield refusal(API_SERVERS, f"The API servers differ in release: {listed}. {advice}")
-
-
-@phase("Migrate the stored objects")
-def migrate(run: Run) -> Iterator[Step]:
-    yield MigrateObjects(controller=next(iter(run.cluster.controllers)))
 
 
 @phase(DEFRAGMENTATION, when=lambda run: not run.config["etcd"]["managed"])

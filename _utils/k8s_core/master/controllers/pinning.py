@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from k8s_core.master.controllers.steps import Apply, known_pins
-from k8s_core.master.engine.step import Run, Step, phase, refusal, warning
+from k8s_core.master.engine.step import Bookkeeping, Run, Step, phase, refusal, warning
 from k8s_core.master.state import pins as stored
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.derive.pins import Pins, Witness
@@ -43,18 +43,6 @@ class RecordPins(Step):
     def execute(self, run: Run) -> Result:
         pillar_cache.forget(run.transport.opts, stored.add(run.config["pki"]["directory"], self.new))
         return Result(f"Pinned {messages.some(self.new, MAX_NAMES)}.")
-
-
-@dataclass(frozen=True)
-class HandOutPins(Step):
-    """Gives the controllers the recorded pins, which a plain ``state.apply`` then enforces."""
-
-    title: str = "Hand out the pins"
-    part, listed = "binaries", False
-
-    def execute(self, run: Run) -> Result:
-        pillar_cache.forget(run.transport.opts, stored.hand_out(run.config["pki"]["directory"], run.config["controllers"]))
-        return Result()
 
 
 def record(run: Run, witnesses: Collection[Witness], follows_pillar: bool = False) -> Iterator[Step]:
@@ -115,7 +103,12 @@ def hand_out(run: Run) -> Iterator[Step]:
     """Record the pins that are still missing, and give all pins to the present controllers."""
     yield from record(run, _witnesses(run))
     if known_pins(run):
-        yield HandOutPins()
+        yield Bookkeeping("Hand out the pins", _hand_out, about="binaries")
+
+
+def _hand_out(run: Run) -> None:
+    """Give the controllers the recorded pins, which a plain ``state.apply`` then enforces."""
+    pillar_cache.forget(run.transport.opts, stored.hand_out(run.config["pki"]["directory"], run.config["controllers"]))
 
 
 def _witnesses(run: Run) -> list[Witness]:

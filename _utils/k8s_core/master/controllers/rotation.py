@@ -12,6 +12,7 @@ from k8s_core.master.pki import rotation
 from k8s_core.model.controllers.status import DependentPods
 from k8s_core.model.formats import shell
 from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
+from k8s_core.model.runs.operation import Operation
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util.messages import some
 
@@ -63,12 +64,11 @@ class RewindRotation(PkiStep):
 class CancelRotation(PkiStep):
     """Cancels a rotation. That is possible only at the stage ``trust``, where the new key has signed nothing."""
 
-    names: Sequence[str]
-
     def execute(self, run: Run) -> Result:
-        for name in self.names:
+        names = run.kept(Operation).data["names"]
+        for name in names:
             rotation.cancel(run.config["pki"], name)
-        return Result(f"{', '.join(self.names)}: not rotated.", changes=dict.fromkeys(self.names, "cancelled"))
+        return Result(f"{', '.join(names)}: not rotated.", changes=dict.fromkeys(names, "cancelled"))
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,5 @@
 """This module has the steps before and after a change of Kubernetes' minor release."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
@@ -24,7 +23,6 @@ class CheckUpgrade(Step):
     """
 
     title: str = "Check clients and kubelets against the new release"
-    ignore: Sequence[str] = ()
     part = "release"
 
     def execute(self, run: Run) -> Result:
@@ -36,7 +34,7 @@ class CheckUpgrade(Step):
             minion: [f"the API server could not be asked, so {unknown} are not checked: {error}"]
             for minion, error in replies.errors.items()
         }
-        errors, warnings = upgrade.judge(target, replies.results, self.ignore)
+        errors, warnings = upgrade.judge(target, replies.results, run.config["rollout"]["ignore"])
         warnings += messages.grouped(failures)
         if errors:
             return Result("\n".join([*errors, "Nothing was touched."]), Outcome.FAILED, warnings=warnings)
@@ -48,14 +46,14 @@ class MigrateObjects(Step):
     """Rewrites the stored objects in their current storage version, through the API server of one controller."""
 
     title: str = "Migrate the stored objects"
-    controller: str = ""
     part = "migration"
 
     def execute(self, run: Run) -> Result:
+        controller = next(iter(run.cluster.controllers))
         if not run.test:
-            run.say(f"Migrating through {self.controller}. This can take minutes: see `kubectl get storageversionmigrations`.")
+            run.say(f"Migrating through {controller}. This can take minutes: see `kubectl get storageversionmigrations`.")
         try:
-            migration = run.call(self.controller, remote.api.migrate(test=run.test), "migrate every resource")
+            migration = run.call(controller, remote.api.migrate(test=run.test), "migrate every resource")
         except FormulaError as exc:
             raise FormulaError(f"{exc}\nRun this command again: it is safe to repeat.") from exc
         ways = {"with Kubernetes' migrator": migration["migrated"], "by rewriting each object": migration["rewritten"]}

@@ -1,7 +1,7 @@
 """This module decides which repairs of the control plane are safe, and has their steps."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.engine import operations
@@ -26,20 +26,14 @@ class Repair(Step):
     part = "repair"
     changes_machines = True
 
-    def execute(self, run: Run) -> Result:
-        if run.test:
-            return Result(f"Would be done on {self.controller}.", Outcome.PLANNED)
-        return self.repair(run)
-
-    def repair(self, run: Run) -> Result:
-        raise NotImplementedError
-
 
 @dataclass(frozen=True)
 class RestartApiServer(Repair):
     """Restarts an API server, which restores the RBAC defaults when it starts."""
 
-    def repair(self, run: Run) -> Result:
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result(f"Would be done on {self.controller}.", Outcome.PLANNED)
         message = run.call(self.controller, remote.controller.restart_apiserver(), "finish the repair")
         return Result(f"{self.controller}: {message}", changes={self.controller: [message]})
 
@@ -62,10 +56,10 @@ class MoveDataAside(Repair):
         return text
 
     def execute(self, run: Run) -> Result:
-        result = super().execute(run)
-        return replace(result, warnings=[f"It would {self.preview(run.config)}"]) if run.test else result
-
-    def repair(self, run: Run) -> Result:
+        if run.test:
+            return Result(
+                f"Would be done on {self.controller}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"]
+            )
         places = run.call(self.controller, remote.controller.move_data_aside(), "finish the repair")
         rollout = run.config["rollout"]
         rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.controller])]  # for the rollout that follows

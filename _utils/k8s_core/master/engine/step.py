@@ -148,6 +148,7 @@ class Step:
 
     title: str  # what it does, in the imperative
     on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
+    about: str = field(default="", kw_only=True)  # replaces ``part`` in the heading, for a step that serves several parts
     part: ClassVar[str] = ""  # what a failure is about, for its heading
     activity: ClassVar[str] = "respond"  # completes "waiting for MINION to"
     expected_errors: ClassVar[tuple[type[Exception], ...]] = ()  # beside FormulaError and OSError
@@ -162,7 +163,7 @@ class Step:
     @property
     def subject(self) -> str:
         """Return the heading under which a failure of this step is reported."""
-        return self.part
+        return self.about or self.part
 
     @property
     def concerns(self) -> str:
@@ -210,11 +211,18 @@ class Report(Step):
 class LateFailure(Report):
     """Reports a failure that has held up no other step. See ``Run.fail_later``."""
 
-    about: str = field(default="", kw_only=True)  # for its heading
 
-    @property
-    def subject(self) -> str:
-        return self.about
+@dataclass(frozen=True)
+class Bookkeeping(Step):
+    """Calls a function that updates the master's files. The step is not listed in the output."""
+
+    write: Callable[[Run], None]
+
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        self.write(run)
+        return Result()
 
 
 def refusal(title: str, message: str) -> Report:

@@ -30,11 +30,6 @@ NAMES_S = 20  # how long lost names are tried again; kube-proxy needs a moment f
 POLL_S = 5  # of one job that waits, so that a request to stop is noticed
 
 
-@dataclass(frozen=True)
-class DnsReport(Report):
-    part = "DNS"
-
-
 @dataclass
 class DnsWork:
     """Holds what one phase of DNS passes on to the next."""
@@ -88,7 +83,7 @@ def update(run: Run) -> Iterator[Step]:
 
 def _failure(run: Run) -> Iterator[Step]:
     if message := run.kept(DnsWork).failure:
-        yield LateFailure(TITLE, Result(message, Outcome.FAILED), about=DnsReport.part)
+        yield LateFailure(TITLE, Result(message, Outcome.FAILED), about="DNS")
 
 
 def _refusal(run: Run, server: DnsServer, survey: DnsSurvey) -> str:
@@ -103,7 +98,9 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         survey = work.survey if work.survey and not work.is_stale(run) else work.refresh(run)
     except FormulaError as exc:
         if run.test:
-            yield DnsReport(TITLE, Result("Not known yet: CoreDNS, which a real run installs or updates.", Outcome.UNKNOWN))
+            yield Report(
+                TITLE, Result("Not known yet: CoreDNS, which a real run installs or updates.", Outcome.UNKNOWN), about="DNS"
+            )
         else:
             work.failure = f"CoreDNS cannot be compared with the pillar: {exc}\n  Next: {deploy}"
         return

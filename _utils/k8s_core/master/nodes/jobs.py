@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.engine.step import Report, Run
+from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.minions.remote import NO_RESPONSE, Replies
 from k8s_core.master.report.record import as_number, word
@@ -32,13 +32,6 @@ ACTIVITIES = {
 }
 Value = TypeVar("Value")
 QUESTION_S = 60  # the time limit of a job that only reads
-
-
-@dataclass(frozen=True)
-class NodeReport(Report):
-    """Reports a result under the heading of nodes."""
-
-    part = "nodes"
 
 
 def ask(run: Run, call: Call[Value]) -> Value:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.engine.step import Phase, Run, Step, phase, refusal, warning
+from k8s_core.master.engine.step import Bookkeeping, Phase, Run, Step, phase, refusal, warning
 from k8s_core.master.nodes import (
     aside,
     cni,
@@ -27,7 +27,6 @@ from k8s_core.master.nodes import recheck as rechecks
 from k8s_core.master.nodes import work as node_work
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
-from k8s_core.master.nodes.recheck import Bookkeeping
 from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import by_reason, override
 from k8s_core.master.nodes.work import NodeWork
@@ -168,7 +167,7 @@ def keep_connected(run: Run) -> Iterator[Step]:
     yield from credentials.reconnect(run, due.reconnections)
     yield from pod_network.after_restore(run)
     if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(NodeKind.MANUAL):
-        yield Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares)
+        yield Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares, about="nodes")
     yield from due.restarts.steps(run)
 
 

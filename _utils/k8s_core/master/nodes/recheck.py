@@ -1,13 +1,12 @@
 """This module returns nodes to service: those of a wave, and those whose trials an earlier run has left open."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Bookkeeping, Report, Run, Step
 from k8s_core.master.nodes import drain, gate, judgement
 from k8s_core.master.nodes.action import Action
 from k8s_core.master.nodes.course import Course
-from k8s_core.master.nodes.jobs import NodeReport
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model.nodes.inventory import Node
@@ -28,7 +27,8 @@ def steps(
         names = some(turn.name for turn in own)
         title = f"Check that {names} works as before its {action}"
         if run.test:
-            yield NodeReport(title, Result(f"{names} would be checked after its {action}.", Outcome.PLANNED, {names: "checked"}))
+            result = Result(f"{names} would be checked after its {action}.", Outcome.PLANNED, {names: "checked"})
+            yield Report(title, result, about="nodes")
         else:
             yield Recheck(title, own, timeout_s, is_required)
             passed = [turn for turn in own if not turn.trial["error"]]
@@ -69,19 +69,7 @@ def release(
         title = f"Wait for the workloads of {some(turn.name for turn in emptied)}"
         yield gate.AwaitWorkloads(title, emptied, is_required, on_failure=on_failure)
     if turns:
-        yield Bookkeeping("Record the end of the trial", close)
-
-
-@dataclass(frozen=True)
-class Bookkeeping(Step):
-    """Calls a function that updates the master's files. The step is not listed in the output."""
-
-    write: Callable[[Run], None]
-    part, listed = "nodes", False
-
-    def execute(self, run: Run) -> Result:
-        self.write(run)
-        return Result()
+        yield Bookkeeping("Record the end of the trial", close, about="nodes")
 
 
 @dataclass(frozen=True)

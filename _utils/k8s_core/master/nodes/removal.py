@@ -185,7 +185,7 @@ def steps(run: Run) -> Iterator[Step]:
         if errors := _stranded(run, others):
             yield warning(TITLE, *by_reason({name: f"its removal will be refused: {error}" for name, error in errors.items()}))
         if run.test:
-            yield jobs.NodeReport(TITLE, Result(message, Outcome.PLANNED, dict.fromkeys(staying, "no longer declared")))
+            yield Report(TITLE, Result(message, Outcome.PLANNED, dict.fromkeys(staying, "no longer declared")), about="nodes")
         else:
             yield warning(TITLE, message, pending=f"has not removed {some(staying)}")
     if (leaving := [node.id for node in members if node.name not in run.nodes.nodes]) and not run.test:

@@ -5,13 +5,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Bookkeeping, Run, Step
 from k8s_core.master.nodes import drain, gate, recheck
 from k8s_core.master.nodes.action import Batch, Members, NodeTask, outcome
 from k8s_core.master.nodes.course import CONTROLLERS, Course
 from k8s_core.master.nodes.judgement import Judgement
 from k8s_core.master.nodes.lookback import LookBack
-from k8s_core.master.nodes.recheck import Bookkeeping
 from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, ignores, some, subject
 from k8s_core.model.nodes.blame import Culprit
@@ -100,7 +99,7 @@ class Wave:
                 turn.begin(run, needs_drain and not ignores(run, "drain", turn.node), needs_drain)
 
         if turns := [self.turns[task.name] for task in batch if task.name in self.turns]:
-            yield Bookkeeping("Record the trial", begin)
+            yield Bookkeeping("Record the trial", begin, about="nodes")
 
     def _remove(self, run: Run) -> Iterator[Step]:
         """Yield the steps that remove a node, once its workloads run elsewhere."""

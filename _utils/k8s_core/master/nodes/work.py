@@ -165,7 +165,7 @@ def prepare(run: Run, members: Sequence[Node], follows_pillar: bool = False) -> 
 def _provide(run: Run, members: Sequence[Node]) -> Iterator[Step]:
     if run.test:
         for line in by_reason({node.name: f"would get {', '.join(lacks(node))}." for node in members if lacks(node)}):
-            yield jobs.NodeReport("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
+            yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}), about="nodes")
         return
     locks = {node.name: node.machine["package_lock"] for node in members if node.machine and node.machine["package_lock"]}
     for line in by_reason({name: f"waiting for {holder}, which holds the lock of apt." for name, holder in locks.items()}):

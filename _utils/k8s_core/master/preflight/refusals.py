@@ -48,7 +48,7 @@ def of_rollout(run: Run) -> Iterator[Step]:
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("Resolve the endpoint", message)
     if controllers.changes_minor(run):
-        yield CheckUpgrade(ignore=config["rollout"]["ignore"])
+        yield CheckUpgrade()
 
 
 refuse_unsafe_change = Phase("Check the change", of_rollout)

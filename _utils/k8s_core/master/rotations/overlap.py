@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.controllers.phases import HEALTH
-from k8s_core.master.controllers.rotation import USED_BY_PODS, AdvanceRotation, CancelRotation, CheckPods, RewindRotation
+from k8s_core.master.controllers.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Phase, Run, Step, When, answer, phase, refusal
@@ -24,7 +24,7 @@ from k8s_core.model.config.types import Pki
 from k8s_core.model.controllers.status import ROTATED_KINDS, TrustReport, trust_fingerprint
 from k8s_core.model.keys.pairs import SERVICE_ACCOUNT
 from k8s_core.model.pki import pem
-from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.system import files
 
@@ -143,11 +143,6 @@ def name_missed_nodes(run: Run) -> Iterator[Step]:
     if "sign" not in todo.stages:
         yield SurveyNodes()
     yield unreached.ReportCutOff(MISSED, todo.names, () if todo.waited else None)
-
-
-@phase("Archive the new keys")
-def cancel(run: Run) -> Iterator[Step]:
-    yield CancelRotation("Archive the new keys", run.kept(Operation).data["names"])
 
 
 def inspect(run: Run) -> Rotation:

@@ -15,7 +15,7 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
 from k8s_core.master.controllers.steps import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
 from k8s_core.master.engine import basis, operations
-from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
+from k8s_core.master.engine.step import Phase, Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import inventory, manual, unreached
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import eviction, rotation
@@ -96,14 +96,12 @@ def _confirm(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
     yield question(title, text)
 
 
-@phase(pending.TITLE)
-def check_pending_changes(run: Run) -> Iterator[Step]:
-    return _check_pending(run)
-
-
 def _check_pending(run: Run) -> Iterator[Step]:
     own = [encryption.FILE_CHANGE] if must_resume_encryption(run) else []
     return pending.steps(run, is_rotation=True, own=own, leaving=run.kept(Replacement).leaving)
+
+
+check_pending_changes = Phase(pending.TITLE, _check_pending)
 
 
 @phase("Remove the evicted machine")

@@ -8,6 +8,7 @@ from k8s_core.master.backup.steps import BackUpFirst, ListBackups, WriteBackup
 from k8s_core.master.controllers import departure, maintenance
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.controllers.upgrade import MigrateObjects
 from k8s_core.master.diagnosis.status import ShowStatus
 from k8s_core.master.diagnosis.support import WriteArchive
 from k8s_core.master.engine.step import Phases, When
@@ -18,7 +19,7 @@ from k8s_core.master.workflows import deploy, operations, rotations
 from k8s_core.model.runs.request import Workflow
 
 REHEARSE = (maintenance.check_rehearsable, Survey(), nodes.check_declaration, refusals.refuse_unsafe_change, maintenance.rehearse)
-MIGRATE = (Survey(), maintenance.require_one_release, When(maintenance.are_synced).then(BackUpFirst(), maintenance.migrate))
+MIGRATE = (Survey(), maintenance.require_one_release, When(maintenance.are_synced).then(BackUpFirst(), MigrateObjects()))
 DEFRAGMENT = (maintenance.refuse_external_etcd, Survey(), maintenance.defragment)
 BACKUP = (pending.survey_for_backup, WriteBackup(), backups.supply_keys, backups.remind_of_identity)
 WORKER = (manual.prepare, When(backups.have_keys_on_controllers).then(Survey(required=False), backups.refresh_keys))

@@ -3,6 +3,7 @@
 from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.adoption.steps import AwaitFinish
 from k8s_core.master.backup import restoration
+from k8s_core.master.controllers.rotation import CancelRotation
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.diagnosis import repair
 from k8s_core.master.diagnosis.status import Diagnose
@@ -11,7 +12,6 @@ from k8s_core.master.engine.step import When
 from k8s_core.master.nodes import rebooting
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.preflight import pending
-from k8s_core.master.rotations import overlap
 from k8s_core.master.workflows.deploy import BRING_NODES_ALONG, ROLLOUT
 from k8s_core.model.runs.operation import OperationKind
 
@@ -42,7 +42,7 @@ ABANDON = (
     abandonment.ask,
     When(abandonment.of(OperationKind.ADOPTION)).then(adoption.give_back),
     When(abandonment.of(OperationKind.REBOOT)).then(rebooting.start_interrupted, rebooting.release_nodes),
-    When(abandonment.of(OperationKind.ROTATION)).then(overlap.cancel),
+    When(abandonment.of(OperationKind.ROTATION)).then(CancelRotation("Archive the new keys")),
     abandonment.forget,
     When(abandonment.of(OperationKind.ROTATION)).then(*ROLLOUT),
 )

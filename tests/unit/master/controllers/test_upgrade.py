@@ -104,7 +104,7 @@ def test_silent_api_server_only_warns(cluster):
     cluster.declare(release="1.37.2")
     cluster.responses["k8s_api.api_usage"] = "ERROR: it is not ready"
     trace = cluster.run("deploy", cluster="east")
-    (warning,) = trace.results[trace.steps.index(CheckUpgrade(ignore=[]))].warnings
+    (warning,) = trace.results[trace.steps.index(CheckUpgrade())].warnings
     assert (trace.outcome, warning.startswith("c1, c2, c3"), warning.endswith(": it is not ready")) == (Outcome.OK, True, True)
     assert "\n  salt-run k8s_rollout.migrate cluster=east" in trace.results[-1].summary
 
@@ -127,7 +127,9 @@ def test_migration_refuses_mixed_releases(cluster):
 def test_failed_migration_names_the_objects(new_run, minions, test):
     response = {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": ["pods default/web cannot be rewritten"]}
     minions.functions["k8s_api.migrate"] = lambda node, test: response
-    result = MigrateObjects(controller="controller-1").attempt(new_run(test=test))
+    run = new_run(test=test)
+    run.cluster.controllers = {"controller-1": {}}
+    result = MigrateObjects().attempt(run)
     assert (result.outcome, "default/web" in result.message) == (Outcome.FAILED, True)
     assert minions.jobs[-1].keywords == {"test": test}
 
