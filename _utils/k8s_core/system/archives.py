@@ -65,10 +65,7 @@ def read_directory(directory: str, excluded: Collection[str] = ()) -> dict[str, 
 
 def write_directory(directory: str, members: Mapping[str, ArchivedFile]) -> None:
     for inner, file in members.items():
-        path = directory
-        for part in ["", *inner.split("/")[:-1]]:
-            os.makedirs(path := os.path.join(path, part), mode=0o700, exist_ok=True)
-        files.write(os.path.join(directory, inner), file.data.decode(errors="surrogateescape"), mode=f"{file.mode:04o}")
+        files.create(os.path.join(directory, inner), file.data.decode(errors="surrogateescape"), mode=f"{file.mode:04o}")
 
 
 def _entry(name: str, mode: int, size: int, kind: bytes = tarfile.REGTYPE) -> tarfile.TarInfo:

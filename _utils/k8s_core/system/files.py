@@ -66,6 +66,19 @@ def naming(path: str) -> Iterator[None]:
         raise
 
 
+def create(path: str, text: str, mode: str = "0600") -> None:
+    """Write a file, after making the directories above it that are missing."""
+    make_directories(os.path.dirname(path))
+    write(path, text, mode)
+
+
+def make_directories(path: str) -> None:
+    """Make a directory and its missing parents. Only their owner may enter them; ``os.makedirs`` would leave the parents open."""
+    if path and not os.path.isdir(path):
+        make_directories(os.path.dirname(path))
+        os.makedirs(path, mode=0o700, exist_ok=True)
+
+
 def remove(path: str) -> None:
     with suppress(FileNotFoundError):
         os.unlink(path)

@@ -32,10 +32,7 @@ def store(directory: str, texts: Mapping[str, str]) -> None:
     os.makedirs(directory, mode=0o700, exist_ok=True)
     with archive.locked(directory):
         for path, text in texts.items():
-            parts = os.path.relpath(path, directory).split("/")
-            for length in range(1, len(parts)):
-                os.makedirs(os.path.join(directory, *parts[:length]), mode=0o700, exist_ok=True)
-            files.write(path, text)
+            files.create(path, text)
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from k8s_core.master.pki import links, rotation, workers
 from k8s_core.master.report.record import part_of
 from k8s_core.master.state import cluster
 from k8s_core.master.state import pins as stored_pins
+from k8s_core.model.config import salt_settings
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.types import Config
 from k8s_core.model.etcd import bootstrap
@@ -54,8 +55,8 @@ class Survey(Step):
     part, activity = "controllers", "respond, or to finish another state run"
 
     def execute(self, run: Run) -> Result:
-        if errors := survey.master_errors(run):
-            raise FormulaError("\n".join(errors))
+        if errors := salt_settings.errors(run.transport.opts, is_master=True):
+            raise FormulaError("\n".join(f"This salt-master: {error}" for error in errors))
         config, directory = run.config, run.config["pki"]["directory"]
         links.refuse_foreign(config["pki"], config["controllers"])
         state = cluster.read(directory)

@@ -10,7 +10,6 @@ from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.formula import Formula
 from k8s_core.master.minions.remote import Replies
 from k8s_core.master.pki import links
-from k8s_core.model.config import salt_settings
 from k8s_core.model.controllers.status import ClusterStatus, ControllerStatus, FormerController
 from k8s_core.model.etcd import bootstrap
 from k8s_core.model.etcd.bootstrap import Mark
@@ -64,11 +63,6 @@ def gather(
     errors += grouped(problems | stale) if stale else _several_clusters(run, statuses.values()) or grouped(problems)
     valid = {minion: status for minion, status in statuses.items() if not problems[minion]}
     return ClusterStatus(valid, outdated if run.test else [], errors, state)
-
-
-def master_errors(run: Run) -> list[str]:
-    """Return the errors in the master's own Salt settings."""
-    return [f"This salt-master: {error}" for error in salt_settings.errors(run.transport.opts, is_master=True)]
 
 
 def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:

@@ -137,7 +137,7 @@ def conclude(run: Run, succeeded: bool) -> list[str]:
         return []
     if succeeded and not request.is_preview:
         ended = [run.operation] if run.operation else []
-        ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
+        ended += [operation for operation in _load(run) if _relation(operation, request) in (Relation.RESUMES, Relation.ENDS)]
         for operation in ended:
             if operation.kind is not OperationKind.ADOPTION:  # its last step ends it
                 end(run, operation)
@@ -233,10 +233,6 @@ def _relation(operation: Operation, request: Request) -> Relation:
 def _rotates(request: Request, names: Iterable[str]) -> bool:
     wanted = listed(request.authority or rotation.SERVICE_ACCOUNT)
     return any(name in wanted or (wanted == ["all"] and name != rotation.SERVICE_ACCOUNT) for name in names)
-
-
-def _is_ended_by(operation: Operation, request: Request) -> bool:
-    return _relation(operation, request) in (Relation.RESUMES, Relation.ENDS)
 
 
 def _notes(run: Run) -> dict[str, restore.RestoreNote]:

@@ -229,9 +229,6 @@ class _Fixed(Declaration):
             others = {name: clusters.pillar_of(self._present.stored, name) for name in clusters.names(self._present.stored)}
         return {clusters.CLUSTERS: {**others, self._cluster: self._copy.pillar}}
 
-    def reload(self) -> Declaration:
-        return self._present.reload()
-
     def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
         once = normalise.of_whole(overrides or {})
         return with_overrides({PILLAR: self._copy.declared}, {PILLAR: once[PILLAR]} if once.get(PILLAR) else {})[PILLAR]

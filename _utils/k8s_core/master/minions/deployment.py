@@ -73,8 +73,7 @@ def index(opts: Mapping[str, Any], name: str, directory: str) -> None:
     """Note where a cluster's configuration is, and forget the name that the cluster had before. Raises OSError."""
     known = indexed(opts)
     if known.get(name) != directory:
-        os.makedirs(_index(opts), mode=0o700, exist_ok=True)
-        files.write(os.path.join(_index(opts), name or UNNAMED), json.dumps({"directory": directory}) + "\n")
+        files.create(os.path.join(_index(opts), name or UNNAMED), json.dumps({"directory": directory}) + "\n")
     for former in (other for other in known if other != name and known[other] == directory):
         files.remove(os.path.join(_index(opts), former or UNNAMED))
 

@@ -66,15 +66,6 @@ class Formula:
         return {path: synced.digest(data) for path, data in self.minion_code.items() if path != synced.HELP}
 
     @property
-    def sync_environments(self) -> list[str]:
-        """
-        Return the environments to sync.
-
-        They include ``base``, because a sync removes the modules of all other environments.
-        """
-        return [*dict.fromkeys(["base", self.saltenv])]
-
-    @property
     def minion_code(self) -> dict[str, bytes]:
         """Return the files that minions need, which are all except the master's code."""
         return {path: data for path, data in self.code.items() if not path.startswith(synced.MASTER_ONLY)}
@@ -101,7 +92,7 @@ class Formula:
         for root, group in by_root.items():
             unpacked = self._unpack(transport, group, str(root))
             remaining += [minion for minion in group if minion not in unpacked]
-        environments = ",".join(self.sync_environments)
+        environments = ",".join(dict.fromkeys(["base", self.saltenv]))  # a sync removes the modules of all other environments
         return [
             f"{minion}: saltutil.sync_{kind} failed: {run.last_line(str(response))}"
             for kind in synced.KINDS

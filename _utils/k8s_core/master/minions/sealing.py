@@ -29,10 +29,10 @@ def ensure(formula: Formula, pki: Pki, transport: Transport) -> None:
             return
         if os.path.isdir(marks):  # what was compiled without the module is in the clear, for all clusters
             files.remove_tree(marks)
-        _write(module, formula.sealer)
+        files.create(module, formula.sealer)
     if not os.path.exists(mark := os.path.join(marks, synced.digest(pki["directory"].encode()))):
         _purge(transport, tree.all_machines(pki["directory"]), {pki["pillar"], pillar_copy.SHARE, node_schema.SHARE})
-        _write(mark, f"{pki['directory']}\n")
+        files.create(mark, f"{pki['directory']}\n")
 
 
 def _purge(transport: Transport, minions: Collection[str], shares: Collection[str]) -> None:
@@ -47,8 +47,3 @@ def _purge(transport: Transport, minions: Collection[str], shares: Collection[st
     # Nobody is waited for: a minion that is down gets a new pillar when it starts.
     accepted = minion_keys.known(transport.opts).get(minion_keys.ACCEPTED, ())
     transport.call([minion for minion in minions if minion in accepted], "saltutil.refresh_pillar", give_up=lambda: True)
-
-
-def _write(path: str, text: str) -> None:
-    os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
-    files.write(path, text)

@@ -102,65 +102,16 @@ class Transport:
         timeout_s: float = 0,
         give_up: Callable[[], bool] = lambda: False,
         meanwhile: Callable[[], object] = lambda: None,
+        repeatable: bool = True,
         **keywords: Any,
     ) -> dict[str, object]:
         """
-        Call an idempotent function of Salt's, and return the responses by minion. A minion that does not respond is left out.
+        Call a function of Salt's, and return the responses by minion. A minion that does not respond is left out.
 
         The call waits as long as the job runs, or until ``give_up`` returns True. ``timeout_s`` overrides the timeout for a
         minion's first event. ``meanwhile`` is called once the job is published, and may run other jobs concurrently.
+        A ``repeatable`` job, whose function must be idempotent, is sent again to a minion that missed it.
         """
-        return self._job(minions, function, arguments, keywords, activity, timeout_s, give_up, True, meanwhile)
-
-    def apply(self, minions: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
-        """Apply SLS, and return the response of each minion; None for one that does not respond."""
-        keywords = {"pillar": {**pillar, VIEW: self.view}, "test": test, "queue": QUEUE, **self.environment}
-        # Salt refuses any state run while the pillar does not render. The formula's own SLS then use a stored copy.
-        if all(name.partition(".")[0] == PILLAR for name in sls) and self.view != {"source": "pillar"}:
-            keywords["force"] = True
-        responses = self._job(minions, "state.sls", [",".join(sls)], keywords)
-        return {minion: responses.get(minion) for minion in minions}
-
-    @contextlib.contextmanager
-    def listening(self, tag: str, listener: Callable[[Mapping[str, Any]], None]) -> Iterator[None]:
-        """Call ``listener`` with the data of each event with this tag that a minion sends during its job."""
-        self._listeners[tag] = listener
-        try:
-            yield
-        finally:
-            del self._listeners[tag]
-
-    @contextlib.contextmanager
-    def limited(self, seconds: float) -> Iterator[None]:
-        """
-        Limit the wait for each job to ``seconds``, even if the job still runs.
-
-        If the master's ``timeout`` is longer, that is the limit.
-        """
-        previous, self.limit_s = self.limit_s, seconds
-        try:
-            yield
-        finally:
-            self.limit_s = previous
-
-    def close(self) -> None:
-        for connection in filter(None, (self._bus, self._client)):
-            connection.destroy()
-        self._bus = self._client = None
-
-    def _job(
-        self,
-        minions: Iterable[str],
-        function: str,
-        arguments: Sequence[Any],
-        keywords: Mapping[str, Any],
-        activity: str = "",
-        timeout_s: float = 0,
-        give_up: Callable[[], bool] = lambda: False,
-        repeatable: bool = False,
-        meanwhile: Callable[[], object] = lambda: None,
-    ) -> dict[str, Any]:
-        """Publish a job, and return the responses by minion. A ``repeatable`` job is sent again to a minion that missed it."""
         targets = self._reachable(minions)
         if not targets:
             meanwhile()
@@ -209,6 +160,42 @@ class Transport:
             probes.update(self._probe(waits, jids, timeout_s))
             self.on_wait(list(waits), activity)
         return {minion: responses[minion] for minion in targets if minion in responses}
+
+    def apply(self, minions: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
+        """Apply SLS, and return the response of each minion; None for one that does not respond."""
+        keywords: dict[str, Any] = {"pillar": {**pillar, VIEW: self.view}, "test": test, "queue": QUEUE, **self.environment}
+        # Salt refuses any state run while the pillar does not render. The formula's own SLS then use a stored copy.
+        if all(name.partition(".")[0] == PILLAR for name in sls) and self.view != {"source": "pillar"}:
+            keywords["force"] = True
+        responses = self.call(minions, "state.sls", ",".join(sls), repeatable=False, **keywords)
+        return {minion: responses.get(minion) for minion in minions}
+
+    @contextlib.contextmanager
+    def listening(self, tag: str, listener: Callable[[Mapping[str, Any]], None]) -> Iterator[None]:
+        """Call ``listener`` with the data of each event with this tag that a minion sends during its job."""
+        self._listeners[tag] = listener
+        try:
+            yield
+        finally:
+            del self._listeners[tag]
+
+    @contextlib.contextmanager
+    def limited(self, seconds: float) -> Iterator[None]:
+        """
+        Limit the wait for each job to ``seconds``, even if the job still runs.
+
+        If the master's ``timeout`` is longer, that is the limit.
+        """
+        previous, self.limit_s = self.limit_s, seconds
+        try:
+            yield
+        finally:
+            self.limit_s = previous
+
+    def close(self) -> None:
+        for connection in filter(None, (self._bus, self._client)):
+            connection.destroy()
+        self._bus = self._client = None
 
     def _reachable(self, minions: Iterable[str]) -> list[str]:
         """Return the minions that can respond, leaving out those that were silent before or have no accepted key."""

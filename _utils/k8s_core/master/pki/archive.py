@@ -22,7 +22,7 @@ from k8s_core.model.pki import pem
 from k8s_core.model.util import encoding
 from k8s_core.system import files
 from k8s_core.system.pki import tree
-from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep
+from k8s_core.system.pki.kept import KEPT, keep, listed, locked, now, read, sweep
 
 __all__ = ["KEPT", "keep", "listed", "locked", "now", "sweep"]  # the master uses these through this module, too
 
@@ -43,7 +43,7 @@ def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | 
     if target is None:
         target = min((place for place in places if place != spared), key=os.path.getmtime)
         retire(directory, target, path, stamp)
-    make_directories(directory, os.path.dirname(target))
+    files.make_directories(os.path.dirname(target))
     files.move(path, target)
     os.utime(target)
     return target
@@ -120,8 +120,7 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
                 if read(path) == text:
                     return f"{path} is the same as {source}; nothing was changed."
                 keep(directory, path)
-            make_directories(directory, os.path.dirname(path))
-            files.write(path, text)
+            files.create(path, text)
     except OSError as exc:
         raise FormulaError(f"{exc.filename or path}: {exc.strerror}. {path} was not restored.") from exc
     return f"{path} was restored from {source}."

@@ -7,7 +7,7 @@ certificate is issued for the group ``system:masters``.
 """
 
 import re
-from typing import Any, cast
+from typing import Any
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
@@ -16,6 +16,7 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.grammar.values import NODE_NAME as NAME  # one rule for all objects without a namespace
 from k8s_core.model.config.types import Pki
 from k8s_core.model.keys.csr import CLIENT, KUBELET, SERVING, USAGE, SigningRequest
+from k8s_core.model.nodes.node_reports import has_type
 from k8s_core.model.pki import pem
 from k8s_core.system.pki import issue
 
@@ -26,16 +27,8 @@ DAY_S = 24 * 3600
 
 def shaped(response: Any) -> list[SigningRequest]:
     """Return the well-formed requests in a controller's response."""
-    fields, items = ("name", "signer", "user", "request"), response if isinstance(response, list) else []
-    return [
-        cast(SigningRequest, item)
-        for item in items
-        if isinstance(item, dict)
-        and all(isinstance(item.get(field), str) for field in fields)
-        and re.fullmatch(NAME, item["name"])
-        and isinstance(item.get("usages"), list)
-        and isinstance(item.get("expires_s"), (int, type(None)))
-    ]
+    items = response if isinstance(response, list) else []
+    return [item for item in items if has_type(item, SigningRequest) and re.fullmatch(NAME, item["name"])]
 
 
 def sign(pki: Pki, request: SigningRequest) -> str:

@@ -4,7 +4,6 @@ import base64
 import glob
 import hashlib
 import json
-import os
 import shlex
 from collections.abc import Iterable
 
@@ -116,9 +115,8 @@ def write(pki: Pki, node: str, fallback: str = "") -> None:
         "client": base64.b64encode((certificate + key).encode()).decode(),
         "confirmation": json.dumps({"metadata": {"annotations": {node_schema.CONFIRMED_AUTHORITIES: ",".join(tokens(pki))}}}),
     }
-    os.makedirs(os.path.dirname(path(pki, node)), mode=0o700, exist_ok=True)
     head = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
-    files.write(path(pki, node), f"# Gives this node's kubelet the new CA. Run it there as root.\n{head}{SCRIPT}")
+    files.create(path(pki, node), f"# Gives this node's kubelet the new CA. Run it there as root.\n{head}{SCRIPT}")
 
 
 def prune(pki: Pki, kept: Iterable[str]) -> None:

@@ -29,7 +29,7 @@ def store(pki: Pki, own: PillarCopy, controllers: Mapping[str, PillarCopy]) -> l
     """Store the configuration, and take it from former controllers. Returns the minions whose pillar has changed."""
     changed = [minion for minion, copy in controllers.items() if _hand_out(pki, minion, copy)]
     _write(os.path.join(pki["directory"], deployment.FILE), own)
-    former = [minion for minion in _holders(pki) if minion not in controllers]
+    former = [minion for minion in tree.holders(pki["directory"], f"{SHARE}/{FILE}") if minion not in controllers]
     for minion in former:
         _take_back(pki, minion)
     return [*changed, *former]
@@ -38,7 +38,7 @@ def store(pki: Pki, own: PillarCopy, controllers: Mapping[str, PillarCopy]) -> l
 def withdraw(pki: Pki) -> None:
     """Delete the configuration of a cluster that the formula no longer runs."""
     files.remove(os.path.join(pki["directory"], deployment.FILE))
-    for minion in _holders(pki):
+    for minion in tree.holders(pki["directory"], f"{SHARE}/{FILE}"):
         _take_back(pki, minion)
 
 
@@ -64,8 +64,7 @@ def _hand_out(pki: Pki, minion: str, copy: PillarCopy) -> bool:
     directory = os.path.dirname(_path(pki, minion))
     for _, link in links.lacking(pki, [directory]):
         link()
-    for level in (os.path.dirname(os.path.dirname(directory)), os.path.dirname(directory), directory):
-        os.makedirs(level, mode=0o700, exist_ok=True)
+    files.make_directories(directory)
     return _write(_path(pki, minion), copy)
 
 
@@ -79,10 +78,6 @@ def _write(path: str, copy: PillarCopy) -> bool:
     if is_changed := files.text(path) != (text := pillar_copy.dumps(copy)):
         files.write(path, text)
     return is_changed
-
-
-def _holders(pki: Pki) -> list[str]:
-    return [path.split("/")[-3] for path in tree.host_files(pki["directory"], f"{SHARE}/{FILE}")]
 
 
 def _path(pki: Pki, minion: str) -> str:

@@ -72,7 +72,7 @@ def plan(
     requested = [authority] if isinstance(authority, str) else authority or []
     if requested == ["all"]:
         requested = [name for name in managed(pki) if name != SERVICE_ACCOUNT]
-    fault = _fault(pki, requested, until)
+    fault = _fault(pki, requested)
     try:
         begun = [] if fault else exchanged(pki["directory"])
         names = list(dict.fromkeys([*requested, *begun]))
@@ -273,7 +273,7 @@ def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Change
     for name in changes:
         paths = paths_of(pki["directory"], name)
         if name not in managed(pki):
-            raise FormulaError(_fault(pki, [name], None))
+            raise FormulaError(_fault(pki, [name]))
         if not any(os.path.exists(paths[what]) for what in ("key", "public", "mark")):
             raise FormulaError(f"{paths['key']} does not exist, so there is nothing to replace. Is there a cluster?")
     for name, change in changes.items():
@@ -454,7 +454,7 @@ def _refuse(pki: Pki, name: str, old: str | None, step: RotationStage) -> None:
     """Raise FormulaError if ``step`` cannot follow ``old``, because a stage would be skipped or a required file is missing."""
     paths = paths_of(pki["directory"], name)
     if name not in managed(pki):
-        raise FormulaError(_fault(pki, [name], None))
+        raise FormulaError(_fault(pki, [name]))
     if _number(old) + 1 != (len(STEPS) + 1 if step == "end" else _number(step)):
         raise FormulaError(f"{name}: {step} does not follow {old or 'no rotation'}; the steps are {', '.join(STEPS)}.")
     needed = {"trust": ("key", "public"), "sign": ("next_key", "next_public")}.get(step, ())
@@ -469,13 +469,13 @@ def _refuse(pki: Pki, name: str, old: str | None, step: RotationStage) -> None:
             issue.cross_half(pki, name, present, present)
 
 
-def _fault(pki: Pki, requested: object, until: str | None) -> str:
+def _fault(pki: Pki, requested: list[str]) -> str:
     """Return why the requested rotation is not possible, or ""."""
     valid = f"Valid names: {', '.join(managed(pki)) or 'none'}; several in a list; or all, for every CA."
-    if not requested or not isinstance(requested, list):
+    if not requested:
         return f'Say which CA to rotate: pillar=\'{{"authority": "kubernetes"}}\'. {valid}'
     for name in requested:
-        row = pki["authorities"].get(name) if isinstance(name, str) else None
+        row = pki["authorities"].get(name)
         if name in managed(pki):
             continue
         if name == SERVICE_ACCOUNT or (row and not row["managed"]):
@@ -483,8 +483,6 @@ def _fault(pki: Pki, requested: object, until: str | None) -> str:
         if row:
             return f"The {name} CA is disabled (kubernetes_controller:pki:authorities:{name}:enabled). {valid}"
         return f"There is no CA {name!r} to rotate. {valid}"
-    if until not in (None, *STEPS[:-1]):
-        return f"until is {until!r}, expected {' or '.join(STEPS[:-1])}. Leave it out to complete the rotation."
     return ""
 
 

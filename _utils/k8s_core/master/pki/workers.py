@@ -156,9 +156,8 @@ def unmanaged(pki: Pki) -> list[str]:
 
 
 def _having(pki: Pki, file: str) -> list[str]:
-    minions = [path.split("/")[-3] for path in tree.host_files(pki["directory"], f"{KEY}/{file}")]
     # A cluster that was restored as a copy of another one also has the files of that cluster's workers.
-    return sorted(minion for minion in minions if not links.other_cluster(pki, minion))
+    return [minion for minion in tree.holders(pki["directory"], f"{KEY}/{file}") if not links.other_cluster(pki, minion)]
 
 
 def credentials(pki: Pki, worker: str) -> dict[str, str]:

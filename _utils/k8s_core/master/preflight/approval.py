@@ -131,8 +131,7 @@ def _directory(run: Run) -> str:
 def _key(directory: str) -> bytes:
     """Return this master's secret for the IDs of a cluster's plans. The first plan creates it. Raises OSError."""
     if not files.text(path := os.path.join(directory, ".key")):
-        os.makedirs(directory, mode=0o700, exist_ok=True)
-        files.write(path, secrets.token_hex(32))
+        files.create(path, secrets.token_hex(32))
     with open(path, "rb") as file:
         return file.read()
 

@@ -20,7 +20,7 @@ def has_changed(record: Record) -> bool:
         return False
     if _rows(record) or record.get("waves") or record.get("edits") or (what == "backup" and record.get("backup")):
         return True
-    parts = {_part(message) for message in _messages(record)}
+    parts = {summary.part_of(message) for message in _messages(record)}
     if what in KEY_CHANGES and "certificates" in parts and not summary.asks(record):
         return True
     is_complete = record["result"] in ("ok", "paused") and what != "restore"  # the preview of a restore succeeds, too
@@ -58,10 +58,6 @@ def _messages(record: Record) -> list[Message]:
     return [*record.get("others", ()), *([unended] if unended else ())]
 
 
-def _part(message: Message) -> str:
-    return message.get("part", message["state"])  # an early record has no part
-
-
 def _components(record: Record) -> Iterator[Change]:
     """Yield a change for each component, with all machines on which it had the same reason and result."""
     machines = grouping.by_key(
@@ -93,11 +89,11 @@ def _waves(record: Record) -> Iterator[Change]:
 
 def _others(record: Record) -> Iterator[Change]:
     messages = record.get("others", ())
-    for part, own in grouping.by_key((_part(message), message) for message in messages).items():
+    for part, own in grouping.by_key((summary.part_of(message), message) for message in messages).items():
         machines = dict.fromkeys(message["node"] for message in own if message["node"] != "master")
         details = dict.fromkeys(text for message in own for text in _details(message))
         yield {"subject": part, "machines": [*machines], "details": [*details], "result": None}
-    if record.get("backup") and all(_part(message) != "backup" for message in messages):  # as after a failed upload
+    if record.get("backup") and all(summary.part_of(message) != "backup" for message in messages):  # as after a failed upload
         yield {"subject": "backup", "machines": [], "details": [record["backup"]], "result": None}
     if step := record.get("changing"):
         yield {"subject": step["part"], "machines": [], "details": [step["state"]], "result": "unfinished"}

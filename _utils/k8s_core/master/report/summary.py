@@ -74,8 +74,8 @@ def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[s
     by_part: dict[str, dict[str, list[str]]] = {}
     questions = [("To be confirmed", message["said"]) for message in record.get(kind, []) if message.get("kind") == "question"]
     for message in record.get(kind, []):
-        if message.get("kind") != "question":  # a record of release 0.1.0 has no part
-            lines = by_part.setdefault(message.get("part", message["state"]), {}).setdefault(message["node"], [])
+        if message.get("kind") != "question":
+            lines = by_part.setdefault(part_of(message), {}).setdefault(message["node"], [])
             lines += [] if message["said"] in "\n".join(lines) else message["said"].splitlines()
     sections: dict[str, list[str]] = {}
     prefix = "FAILED on " if kind == "failures" else ""
@@ -224,8 +224,11 @@ def changes(record: Record, rows: Sized, verb: str) -> str:
 
 def _subject(message: Message) -> str:
     """Return the noun for what a state or step has changed."""
-    part = message.get("part", message["state"])
-    return SUBJECTS.get(part, part)
+    return SUBJECTS.get(part := part_of(message), part)
+
+
+def part_of(message: Message) -> str:
+    return message.get("part", message["state"])  # a record of release 0.1.0 has no part
 
 
 def asks(record: Record) -> bool:

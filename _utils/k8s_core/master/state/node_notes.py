@@ -40,8 +40,7 @@ def save(record_dir: str, name: str, notes: Notes) -> None:
     if notes == empty():
         files.remove(_path(record_dir, name))
     else:
-        os.makedirs(os.path.join(record_dir, DIRECTORY), mode=0o700, exist_ok=True)
-        files.write(_path(record_dir, name), json.dumps(notes) + "\n")
+        files.create(_path(record_dir, name), json.dumps(notes) + "\n")
 
 
 def _path(record_dir: str, name: str) -> str:

@@ -30,12 +30,12 @@ def is_stored(relative: str) -> bool:
 def add(directory: str, new: Pins) -> list[str]:
     """Record pins, also in the copies that controllers have. Returns the minions whose pillar has changed."""
     files.write(path(directory), pins.dump(read(directory) | new))
-    return hand_out(directory, holders(directory))
+    return hand_out(directory, tree.holders(directory, f"{SHARE}/{FILE}"))
 
 
 def hand_out(directory: str, controllers: Collection[str]) -> list[str]:
     """Give the pins to these controllers, and take them from all others. Returns the minions whose pillar has changed."""
-    former = [minion for minion in holders(directory) if minion not in controllers]
+    former = [minion for minion in tree.holders(directory, f"{SHARE}/{FILE}") if minion not in controllers]
     for minion in former:
         share = os.path.dirname(copy := _copy(directory, minion))
         files.remove(copy)
@@ -44,14 +44,8 @@ def hand_out(directory: str, controllers: Collection[str]) -> list[str]:
     text = pins.dump(recorded)
     outdated = [minion for minion in controllers if recorded and minion in known and files.text(_copy(directory, minion)) != text]
     for minion in outdated:
-        os.makedirs(os.path.dirname(copy := _copy(directory, minion)), mode=0o700, exist_ok=True)
-        files.write(copy, text)
+        files.create(_copy(directory, minion), text)
     return [*former, *outdated]
-
-
-def holders(directory: str) -> list[str]:
-    """Return the minions that have a copy."""
-    return [copy.split("/")[-3] for copy in tree.host_files(directory, f"{SHARE}/{FILE}")]
 
 
 def _copy(directory: str, minion: str) -> str:

@@ -8,11 +8,11 @@ the plan, with a name that the operator passes as ``confirm``.
 import glob
 import json
 import os
-import shutil
 import time
 from collections.abc import Mapping
-from typing import Any, Final, Literal, TypedDict, cast
+from typing import Any, Final, Literal, cast
 
+from k8s_core.model.backups.restore import RestoreRehearsal
 from k8s_core.model.runs import operation, request
 from k8s_core.model.runs.request import Request
 from k8s_core.model.util import clock, messages
@@ -25,7 +25,7 @@ BEGUN: Final = "begun"
 DONE: Final = "done"
 
 
-class RestorePlan(TypedDict, total=False):
+class RestorePlan(RestoreRehearsal, total=False):
     """Holds the content of restore.json. Earlier releases wrote fewer fields."""
 
     name: str  # also the token that confirms the restore
@@ -45,9 +45,6 @@ class RestorePlan(TypedDict, total=False):
 
     # Its rehearsal
     node: str  # the controller that rehearsed it
-    seconds: float
-    untried: str  # why the rehearsal could not run
-    differing: dict[str, Any] | None
 
     # The progress
     bump: int
@@ -78,7 +75,7 @@ def clear(directory: str) -> None:
     is_needed = is_confirmable or restore.get("state") == BEGUN
     needed = {snapshot_path(directory, restore["name"]), keys_path(directory, restore["name"])} if is_needed else set()
     for path in {*glob.glob(os.path.join(glob.escape(directory), "restore-????????T??????Z.*"))} - needed:
-        (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
+        files.remove_tree(path)
 
 
 def new_name(directory: str) -> str:

@@ -158,8 +158,7 @@ class TaskLog:
 
     def _write(self, name: str, document: Mapping[str, Any]) -> None:
         with suppress(OSError):  # if the write fails, the task shows up as overdue
-            os.makedirs(self._directory, mode=0o700, exist_ok=True)
-            files.write(self._path(name), json.dumps(document, indent=1) + "\n")
+            files.create(self._path(name), json.dumps(document, indent=1) + "\n")
 
     def _path(self, name: str) -> str:
         return os.path.join(self._directory, f"task-{name}.json")

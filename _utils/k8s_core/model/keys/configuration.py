@@ -285,8 +285,4 @@ def _plain_last(lists: list[list[Pair]]) -> list[list[Pair]]:
 
 def _union(lists: list[list[Pair]]) -> list[Pair]:
     """Return the elements of all lists, each once, in the order of their first occurrence."""
-    union = []
-    for pair in (pair for pairs in lists for pair in pairs):
-        if pair not in union:
-            union.append(pair)
-    return union
+    return [[*pair] for pair in dict.fromkeys(tuple(pair) for pairs in lists for pair in pairs)]

@@ -35,8 +35,8 @@ def keep(directory: str, path: str, name: str | None = None, stamp: str | None =
         target = os.path.join(directory, KEPT, stamp if number == 1 else f"{stamp}-{number}", name)
         if not os.path.exists(target):
             break
-    make_directories(directory, os.path.dirname(target))
-    files.write(target, text)
+    os.stat(directory)  # it is not made, as it may only be unmounted
+    files.create(target, text)
     for old in listed(directory, name)[most:] if most else ():
         os.unlink(old)
     return target
@@ -72,15 +72,6 @@ def locked(directory: str) -> Iterator[None]:
     with open(os.path.join(directory, ".lock"), "ab", opener=files.private) as handle:
         fcntl.flock(handle, fcntl.LOCK_EX)
         yield
-
-
-def make_directories(directory: str, path: str) -> None:
-    missing = []
-    while path != directory and not os.path.isdir(path):
-        missing.append(path)
-        path = os.path.dirname(path)
-    for parent in reversed(missing):
-        os.mkdir(parent, 0o700)
 
 
 def read(path: str) -> str:

@@ -36,6 +36,11 @@ def host_files(directory: str, pattern: str = "*/*") -> list[str]:
     return sorted(path for name in machines(directory) for path in glob.glob(f"{glob.escape(f'{hosts}/{name}')}/{pattern}"))
 
 
+def holders(directory: str, path: str) -> list[str]:
+    """Return the minions that have a file at this ``path`` below their directory."""
+    return [name for name in machines(directory) if os.path.lexists(os.path.join(directory, HOSTS, name, path))]
+
+
 def own_files(directory: str, strict: bool = False, excluded: Collection[str] = ()) -> list[str]:
     """
     Return the relative paths of all files of this cluster. Links that the operator has made are followed. With ``strict``,

@@ -12,9 +12,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import ConfigError
 from k8s_core.master.controllers.rotation import AdvanceRotation
 from k8s_core.master.pki import archive, material, rotation
 from k8s_core.model.pki import pem
+from k8s_core.model.runs.request import parse_arguments
 from k8s_core.system.pki import kubeconfig
 
 STEPS = ("trust", "sign", "drop", "end")
@@ -328,27 +330,30 @@ def test_a_plan_names_a_damaged_mark_of_another_rotation(master):
 
 
 @pytest.mark.parametrize(
-    ("layer", "authority", "until", "says"),
+    ("layer", "authority", "says"),
     [
         (
             {},
             None,
-            None,
             'Say which CA to rotate: pillar=\'{"authority": "kubernetes"}\'. Valid names: kubernetes, signer, etcd,',
         ),
-        ({}, {"a": 1}, None, "Say which CA to rotate"),
-        ({}, "kubernets", None, "There is no CA 'kubernets' to rotate. Valid names: kubernetes, signer, etcd, front-proxy"),
-        ({"authorities": {"etcd": {"managed": False}}}, "etcd", None, "etcd is your own, and this master does not"),
-        ({"authorities": {"signer": {"enabled": False}}}, "signer", None, "The signer CA is disabled"),
-        ({"service_account": {"managed": False}}, "service-account", None, "service-account is your own"),
-        ({}, "kubernetes", "drop", "until is 'drop', expected trust or sign"),
+        ({}, "kubernets", "There is no CA 'kubernets' to rotate. Valid names: kubernetes, signer, etcd, front-proxy"),
+        ({"authorities": {"etcd": {"managed": False}}}, "etcd", "etcd is your own, and this master does not"),
+        ({"authorities": {"signer": {"enabled": False}}}, "signer", "The signer CA is disabled"),
+        ({"service_account": {"managed": False}}, "service-account", "service-account is your own"),
     ],
 )
-def test_what_cannot_be_rotated_is_one_sentence(resolve, tmp_path, layer, authority, until, says):
+def test_what_cannot_be_rotated_is_one_sentence(resolve, tmp_path, layer, authority, says):
     pki = resolve({"pki": {"directory": str(tmp_path), **layer}}, node=None)["pki"]
-    plan = rotation.plan(pki, authority, until=until)
+    plan = rotation.plan(pki, authority)
     assert plan["fault"].startswith(says), plan["fault"]
     assert (plan["names"], plan["steps"]) == ([], [])
+
+
+@pytest.mark.parametrize("pillar", [{"authority": {"a": 1}}, {"until": "drop"}])
+def test_malformed_arguments_do_not_reach_the_plan(pillar):
+    with pytest.raises(ConfigError, match=f"{next(iter(pillar))}: expected"):
+        parse_arguments(pillar)
 
 
 def test_a_step_that_is_left_out_is_refused_and_nothing_changes(master, helpers):

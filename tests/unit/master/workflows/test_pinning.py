@@ -9,6 +9,7 @@ from k8s_core.master.state import pins as stored
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.runs.result import Outcome
+from k8s_core.system.pki.tree import holders
 from tests.support.simulated.operator_machine import disruptions, tree
 from tests.support.simulated.simulated_programs import GOOD, DownloadingCluster, sha256
 from tests.support.simulated.simulation import Machine, address
@@ -145,7 +146,7 @@ def test_new_master_holds_new_machines_to_the_pins_of_the_backup(cluster):
     token = re.search(r"confirm=(\w+)", cluster.run("restore", source=source).text)[1]
     assert tree(cluster.directory) == {}
     assert (cluster.run("restore", source=source, token=token).errors, recorded(cluster)) == ([], pinned)
-    assert stored.holders(str(cluster.directory)) == ["c4"]
+    assert holders(str(cluster.directory), f"{stored.SHARE}/{stored.FILE}") == ["c4"]
 
 
 def test_damaged_record_stops_a_deploy_but_no_renewal(cluster):

@@ -211,8 +211,8 @@ def test_repair_warns_of_writes_that_only_the_member_has(cause):
     (preview,) = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
     steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, test=True), problems(c3=[cause]))
     (move,) = [step for step in steps if isinstance(step, MoveDataAside)]
-    (warning,) = move.repair(
-        Mock(config={"rollout": {"replace": []}}, call=lambda *_: ["/var/lib/etcd.before-repair-1"])
+    (warning,) = move.execute(
+        Mock(test=False, config={"rollout": {"replace": []}}, call=lambda *_: ["/var/lib/etcd.before-repair-1"])
     ).warnings
     for text in (preview.result.message, warning):
         assert "/var/lib/etcd.before-repair-" in text
