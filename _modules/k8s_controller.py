@@ -6,21 +6,18 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.machine.cluster import admission, encrypted
+from k8s_core.machine.cluster import encrypted
 from k8s_core.machine.generation import disk
-from k8s_core.machine.operations import reboot as rebooting
-from k8s_core.machine.operations import repair
 from k8s_core.machine.preflight import suite
 from k8s_core.machine.preflight import trust as trusted
-from k8s_core.machine.report import health as checks
-from k8s_core.machine.report import inspection, status, support
-from k8s_core.machine.rollout import decision, together
+from k8s_core.machine.report import inspection, status
+from k8s_core.machine.rollout import decision
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Components, ControllerConfig
 from k8s_core.model.controllers.status import ControllerStatus
 from k8s_core.model.runs.call import CallOptions
 from k8s_core.model.runs.view import View
-from k8s_core.system import calls, deployed, pillar, salt_minion, waiting
+from k8s_core.system import calls, deployed, pillar, salt_minion
 from k8s_core.system.calls import offer, offer_with
 from k8s_core.system.loader import CALL
 
@@ -93,26 +90,9 @@ def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[s
     return suite.early_refusals(config["components"], changing, has_final_files)
 
 
-@offer
-def settle() -> None:
-    """Wait until an API server that has just started admits the same requests as the other API servers."""
-    if api := _components().get(schema.API):
-        waiting.pause(admission.delay_s(api))
-
-
-# Reports
 report = offer_with(_components, inspection.cluster)
 health = offer_with(_components, inspection.health)
 diagnose = offer_with(lambda: CALL, status.diagnose)
 trust = offer_with(lambda: _config()["components"], trusted.report)
 encryption = offer_with(lambda: CALL, encrypted.live)
 kubelets = offer(inspection.kubelets)
-journals = offer_with(lambda: CALL, support.collect)
-
-# Reboots, replacements of keys, and repairs
-reboot_problems = offer_with(_config, checks.before_reboot)
-reboot = offer_with(lambda: CALL, rebooting.reboot)
-resume = offer_with(_config, rebooting.start)
-start = offer_with(lambda: pillar.valid(CALL)["components"], together.start)
-move_data_aside = offer_with(lambda: _components()["etcd"], repair.move_data_aside)
-restart_apiserver = offer_with(lambda: _components()[schema.API], repair.restart_apiserver)

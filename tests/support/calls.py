@@ -4,7 +4,7 @@ import functools
 
 import salt.payload
 
-TEXTS = ("k8s_adoption.proxy_server", "k8s_api.test_pod_error", "k8s_controller.restart_apiserver", "k8s_node.connect")
+TEXTS = ("k8s_adoption.proxy_server", "k8s_api.test_pod_error", "k8s_operation.restart_apiserver", "k8s_node.connect")
 
 
 def run(modules, function, *arguments, view=None, **keywords):

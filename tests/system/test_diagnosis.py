@@ -193,7 +193,7 @@ def test_dead_conversion_webhook_is_named(cluster, healthy):
         assert "127.0.0.1:9" in cluster.kubectl(*shlex.split(entry["next"])[1:]).stdout
         print(refusal := cluster.salt("k8s_etcd.quarantine", key, "force=True", target=node)[node])
         assert "Nothing was touched" in refusal
-        assert cluster.salt("k8s_controller.run", "reboot_problems", "{args: []}", target=node) == {node: {"value": []}}
+        assert cluster.salt("k8s_operation.run", "reboot_problems", "{args: []}", target=node) == {node: {"value": []}}
     finally:
         cluster.kubectl(*patch, json.dumps({"spec": {"conversion": {"strategy": "None", "webhook": None}}}))
     cluster.wait_for("the object", lambda: not cluster.kubectl("get", "limits.v2.example.org", "all", check=False).returncode)
@@ -305,7 +305,7 @@ def test_gate_waits_for_admission_parameters(cluster, healthy):
     node = cluster.nodes[0]
     try:
         started = time.monotonic()
-        assert cluster.salt("k8s_controller.run", "restart_apiserver", "{args: []}", target=node.name)[node.name]["value"]
+        assert cluster.salt("k8s_operation.run", "restart_apiserver", "{args: []}", target=node.name)[node.name]["value"]
         assert time.monotonic() - started > 30  # a lower bound: load cannot break it
         cluster.kubectl("--server", f"https://{node.address}:6443", "create", "quota", "probe", "--dry-run=server")
     finally:

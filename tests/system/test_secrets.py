@@ -166,7 +166,7 @@ def test_support_archive_has_no_secret(cluster, given):
     assert members[f"journals/{node.name}/salt-minion.log"].count("planted ") >= len(planted)
     unpacked = watch.said("\n".join(members.values()))
     events = (master.root / leaks.RECORD.lstrip("/")).read_text()
-    assert "k8s_controller.run" in events and "journals" in events
+    assert "k8s_operation.run" in events and "journals" in events
     assert [name for name, value in planted.items() if value in unpacked + events] == []
     leaks.nowhere(cluster, watch, given[1])
 

@@ -181,7 +181,7 @@ class StartAll(Step):
 
     def execute(self, run: Run) -> Result:
         minions = list(run.config["controllers"])
-        replies = run.transport.ask(minions, remote.controller.start())
+        replies = run.transport.ask(minions, remote.operation.start())
         if errors := {minion: [replies.failures.get(minion, "no response")] for minion in replies.errors}:
             run.outage = None  # the others are started
             raise FormulaError("\n".join(messages.grouped(errors)))

@@ -34,7 +34,7 @@ class RestartApiServer(Repair):
     def execute(self, run: Run) -> Result:
         if run.test:
             return Result(f"Would be done on {self.controller}.", Outcome.PLANNED)
-        message = run.call(self.controller, remote.controller.restart_apiserver(), "finish the repair")
+        message = run.call(self.controller, remote.operation.restart_apiserver(), "finish the repair")
         return Result(f"{self.controller}: {message}", changes={self.controller: [message]})
 
 
@@ -60,7 +60,7 @@ class MoveDataAside(Repair):
             return Result(
                 f"Would be done on {self.controller}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"]
             )
-        places = run.call(self.controller, remote.controller.move_data_aside(), "finish the repair")
+        places = run.call(self.controller, remote.operation.move_data_aside(), "finish the repair")
         rollout = run.config["rollout"]
         rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.controller])]  # for the rollout that follows
         advice = (

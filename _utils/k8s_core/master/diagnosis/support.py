@@ -107,7 +107,7 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
         missing.append(f"journals: {len(kubelets) - MAX_NODES} further nodes were not asked.")
     homes: dict[str, str] = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
     responses = [
-        *_collect(run, list(run.config["controllers"]), remote.controller.journals(homes=homes)),
+        *_collect(run, list(run.config["controllers"]), remote.operation.journals(homes=homes)),
         *_collect(run, kubelets[:MAX_NODES], remote.node.journals()),
     ]
     machines: dict[str, dict[str, object]] = {"master": {**versions.of_machine()}}

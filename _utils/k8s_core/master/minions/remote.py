@@ -15,7 +15,7 @@ from k8s_core.model.runs.call import Call
 from k8s_core.model.util import messages
 from k8s_core.system.run import last_line
 
-__all__ = ["NO_RESPONSE", "Replies", "adoption", "api", "backup", "controller", "node"]
+__all__ = ["NO_RESPONSE", "Replies", "adoption", "api", "backup", "controller", "node", "operation"]
 NO_RESPONSE = "the minion did not respond"
 Value = TypeVar("Value")
 
@@ -34,10 +34,10 @@ if TYPE_CHECKING:
     from _modules import k8s_backup as backup
     from _modules import k8s_controller as controller
     from _modules import k8s_node as node
+    from _modules import k8s_operation as operation
 else:
-    adoption, api, backup, controller, node = map(
-        _Module, ("k8s_adoption", "k8s_api", "k8s_backup", "k8s_controller", "k8s_node")
-    )
+    adoption, api, backup = _Module("k8s_adoption"), _Module("k8s_api"), _Module("k8s_backup")
+    controller, node, operation = _Module("k8s_controller"), _Module("k8s_node"), _Module("k8s_operation")
 
 
 @dataclass(frozen=True)

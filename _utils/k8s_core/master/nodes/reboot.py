@@ -94,7 +94,7 @@ class CheckRestartable(Step):
     part = "health"
 
     def execute(self, run: Run) -> Result:
-        replies = run.transport.ask(run.config["controllers"], remote.controller.reboot_problems())
+        replies = run.transport.ask(run.config["controllers"], remote.operation.reboot_problems())
         problems = replies.results | {minion: [error] for minion, error in replies.errors.items()}
         if errors := messages.grouped(problems):
             raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
@@ -216,7 +216,7 @@ class Reboot(RebootStep):
         self.progress.times |= dict.fromkeys(boot_ids, time.time())
         self.progress.save(run)
         if (controller := self.machines[0]) in run.config["controllers"] and boot_ids:
-            call = remote.controller.reboot(boot_ids[controller], options(run.config).pillar())
+            call = remote.operation.reboot(boot_ids[controller], options(run.config).pillar())
             errors |= run.transport.ask([controller], call, "shut down gracefully").failures
         else:
             with run.transport.limited(jobs.change_s(run)):
@@ -261,7 +261,7 @@ class StartComponents(Step):
 def _start(run: Run, minion: str) -> None:
     """Start the components of a controller. A worker needs no start, because nothing is stopped there before a reboot."""
     if minion in run.config["controllers"]:
-        run.call(minion, remote.controller.resume())
+        run.call(minion, remote.operation.resume())
 
 
 @dataclass(frozen=True)
@@ -270,7 +270,7 @@ class Settle(RebootStep):
 
     def execute(self, run: Run) -> Result:
         if not run.test:
-            run.call(self.machines[0], remote.controller.settle())
+            run.call(self.machines[0], remote.operation.settle())
             waiting.pause(run.config["rollout"]["turn"]["settle_s"])
         return Result("Passed.")
 

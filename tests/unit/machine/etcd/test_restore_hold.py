@@ -13,13 +13,13 @@ from k8s_core.system import processes, salt_minion
 HELD = [{"step": "ready", "held": True}, {"step": "in", "held": True}, {"step": "aside"}]  # the last as release 1.0.0 wrote it
 STARTS = {
     "k8s_component.start": lambda config: together.start(config["components"]),
-    "k8s_controller.resume": reboot.start,
+    "k8s_operation.resume": reboot.start,
 }
 ACTIONS = {
     **STARTS,
-    "k8s_controller.reboot": lambda _: reboot.reboot(None, "boot", {}),
+    "k8s_operation.reboot": lambda _: reboot.reboot(None, "boot", {}),
     "members.sls": lambda config: departure.settle(config["components"]["etcd"], release=False),
-    "k8s_controller.move_data_aside": lambda config: repair.move_data_aside(config["components"]["etcd"]),
+    "k8s_operation.move_data_aside": lambda config: repair.move_data_aside(config["components"]["etcd"]),
 }
 
 

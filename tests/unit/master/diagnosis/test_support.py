@@ -92,7 +92,7 @@ def site(master_pillar, minions, helpers, monkeypatch, tmp_path):
     site.job = Job({"root_dir": str(tmp_path)}, {}, {}, {}, {"cp.get_file_str": lambda path, saltenv: defaults})
     monkeypatch.setattr(run, "program", program)
     monkeypatch.setattr(support.ShowStatus, "execute", lambda self, run: site.status)
-    minions.functions["k8s_controller.journals"] = collect
+    minions.functions["k8s_operation.journals"] = collect
     return site
 
 
@@ -230,9 +230,9 @@ def test_unrendered_pillar_withholds_journals(site):
 
 
 def test_says_what_is_missing(site, runner, minions, capsys):
-    collect = minions.functions["k8s_controller.journals"]
-    absent = "'k8s_controller.journals' is not available."
-    minions.functions["k8s_controller.journals"] = lambda node, homes: absent if node == NODES[1] else collect(node, homes)
+    collect = minions.functions["k8s_operation.journals"]
+    absent = "'k8s_operation.journals' is not available."
+    minions.functions["k8s_operation.journals"] = lambda node, homes: absent if node == NODES[1] else collect(node, homes)
     minions.unreachable, site.status = {NODES[2]}, Result("no master", Outcome.FAILED)
     record = runner.support()
     members, output = unpack(record), capsys.readouterr().out

@@ -471,7 +471,7 @@ reboot:
     outcome: failed
     steps: [Survey, health on c1 c2 c3]
   would not restart:
-    responses: {k8s_controller.reboot_problems: ["disk: full"]}
+    responses: {k8s_operation.reboot_problems: ["disk: full"]}
     arguments: {confirm: true}
     outcome: failed
     steps: [Survey, health on c1 c2 c3, CheckRestartable]
