@@ -19,6 +19,8 @@ import salt.utils.yaml
 from k8s_core.errors import ConfigError
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import resolve
+from k8s_core.model.config.advice import registry_advice
+from k8s_core.model.config.advice.notes import unaccepted
 from k8s_core.model.config.derive import downloads, runtime, workers
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.config.parse.clusters import CLUSTERS
@@ -252,6 +254,8 @@ def _check_nodes(cfg: Config, arch: str, pillar: Mapping[str, Any], findings: Fi
                 findings.notes.append(f"{key}:pillar: these files have no such key. The master's own pillar needs it.")
             elif not str(value).startswith(ENCRYPTED):
                 findings.errors.append(f"{key}: {error}")
+        notes = registry_advice.authorities(settings, secrets)
+        findings.notes += unaccepted(cfg, (f"{workers.key(cfg, pool, *path)}: {note}" for path, note in notes))
 
 
 def _check_manifests(cfg: Config, pillar: Mapping[str, Any], served: Sequence[Path], findings: Findings) -> None:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from k8s_core.model.config import node_schema, sections
+from k8s_core.model.config.advice import registry_advice
 from k8s_core.model.config.derive import election, runtime
 from k8s_core.model.config.derive.releases import minor
 from k8s_core.model.config.parse import fields
@@ -119,6 +120,9 @@ def warnings(target: Target, machine: Machine) -> Iterator[str]:
             f"with this kernel, containerd {version} may keep `kubectl exec` and exec probes from sending signals. Update it to "
             f"2.3.8 or a later patch, or to 2.4.3 or newer, and reboot the node: {GUIDE}."
         )
+    for path, text in registry_advice.authorities(target.settings, target.secrets):
+        if not isinstance(fields.value_at(target.settings, *path), str):  # the pillar's own notes cover a CA that is written out
+            yield f"{target.key(*path)}: {text}"
     paths = [("registries",), ("sandbox_image",), ("proxy", "url"), ("runtime", "release")]
     if not machine["runtime"]["managed"] and (
         keys := [target.key(*path) for path in paths if fields.value_at(target.settings, *path)]

@@ -60,10 +60,12 @@
 - {typed: 'backups: {schedule: "0 */6 * * *"}', error: ["line of cron", '"*-*-* 0/6:0"']}
 - {typed: "backups: {schedule: 22:30}", error: ["Quote it"]}
 - {typed: 'backups: {schedule: "@daily"}', same: "backups: {schedule: daily}"}
+- {typed: "cluster: {dns_ip: 10.96.0.10}", note: ["dns_ip: 10.96.0.10 is outside of service_cidr"]}
 - {typed: "controller_manager: {settings: {cluster-cidr: 10.244.0.0/16}}", note: ["cluster-cidr: ", "cluster:pod_cidr"]}
 - {typed: "controller_manager: {settings: {service-cluster-ip-range: 10.96.0.0/12}}", note: ["cluster:service_cidr"]}
 - {typed: "endpoint: {host: 10.8.0.300}", error: ["'10.8.0.300' is not an IP address"]}
 # Tracebacks.
+- {typed: "pki: {certificates: {admin: {sans: [10.8.0.300]}}}", note: ["10.8.0.300 is not an IP address"]}
 - typed: "objects: {ports: {apiVersion: v1, kind: ConfigMap, metadata: {name: p}, data: {9000: a, other: b}}}"
   same: "objects: {ports: {apiVersion: v1, kind: ConfigMap, metadata: {name: p}, data: {'9000': a, other: b}}}"
 - {typed: "apiserver: {settings: {service-cluster-ip-range: 10.96.0.1/12}}", error: ["settings:service-cluster-ip-range: "]}
@@ -157,6 +159,7 @@
 - {typed: "etcd: {settings: {ETCD_QUOTA_BACKEND_BYTES: 1}}", error: ["write quota-backend-bytes"]}
 - {typed: "etcd: {settings: {quota-backend-bytes: 8.0e+9}}", same: "etcd: {settings: {quota-backend-bytes: 8000000000}}"}
 - {typed: "worker: {files: {kubelet.yaml: {clusterDNS: [{dns_ip}]}}}", note: ["clusterDNS: ", "Quote it"]}
+- {typed: "pki: {certificates: {apiserver: {sans: }}}", note: ["sans: is empty"]}
 - {typed: "pki: {days_valid: 8760h, algorithm: ECDSA}", same: "{}"}
 - {typed: "rollout: {gate: {timeout_s: 2m30s}}", same: "{}"}
 - {typed: "cluster: {service_cidr: '10.32.0.0/16,10.33.0.0/16'}", error: ["several ranges of one IP family"]}
@@ -192,11 +195,23 @@
     backups: {recipients: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIuB+64zLxY46PSA9q1NTG3uEZSSJH4/Bab6vvlu9TzS a,b",
     age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9]}
 # The content of files.
+- typed: "apiserver: {files: {audit-policy.yaml: {yaml: {apiVersion: audit.k8s.io/v1, kind: Policy, rules: []}}}}"
+  note: ["also gets omitStages, omitManagedFields"]
+- typed: "scheduler: {config: {apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, clientConnection: {}}}"
+  note: ["clientConnection:kubeconfig, enableProfiling, leaderElection"]
+- typed: "apiserver: {unit: {Service: {Environment: {SSL_CERT_FILE: '{live}/own.pem'}}}}"
+  note: ["apiserver:unit: names own.pem"]
 - typed: "apiserver: {files: {a: {text: '-----BEGIN PRIVATE KEY-----'}}}"
   note: ["contains a private key"]
 - typed: "scheduler: {config: {parallelism: '8', leaderElection: {leaderElect: 'true'}, clientConnection: {qps: '1.5'}}}"
   same: "scheduler: {config: {parallelism: 8, clientConnection: {qps: 1.5}}}"
 # Names of certificates.
+- typed: "pki: {certificates: {apiserver: {sans: [k8s.example.com]}}}"
+  note: ["lacks {address}, {service_ip}, kubernetes.default.svc", "extra_sans"]
+- typed: "pki: {certificates: {etcd-peer: {sans: [10.8.0.101]}}}"
+  note: ["etcd-peer:sans: ", "lacks {address}"]
+- typed: "pki: {authorities: {kubernetes: {managed: false}}, certificates: {apiserver: {extra_sans: a}}}"
+  note: ["has no effect"]
 - typed: "apiserver: {certSANs: [k8s.example.com]}"
   error: ["pki:certificates:apiserver:extra_sans"]
 # Keys with two names.

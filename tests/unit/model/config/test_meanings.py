@@ -9,6 +9,7 @@ import yaml
 from k8s_core.errors import ConfigError
 from k8s_core.machine.kubelet import verification
 from k8s_core.model.config import node_schema, resolve
+from k8s_core.model.config.advice import proxies
 from k8s_core.model.config.derive import runtime, workers
 from k8s_core.model.config.parse.merge import with_overrides
 from k8s_core.model.config.sections import TABLE
@@ -108,6 +109,19 @@ def test_ca_that_containerd_reads_keeps_its_comments():
     assert files({"worker": {"registries": {"m.example": {"ca": text}}}})["m.example@ca.pem"] == text
 
 
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        (Authority("old", days=(-9, -1)).crt, "expired on"),
+        (FIRST + SECOND.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), "only 1 of its 2"),
+    ],
+    ids=["expired", "trusted"],
+)
+def test_ca_that_is_of_no_use_gets_a_note(text, words):
+    (note,) = notes({"worker": {"registries": {"m.example": {"ca": text}}}})
+    assert words in note
+
+
 def test_node_names_a_ca_file_that_containerd_cannot_use(tmp_path):
     (tmp_path / "good.pem").write_text(FIRST)
     paths = {"a.example": tmp_path, "b.example": tmp_path / "absent.pem", "c.example": tmp_path / "good.pem", "d.example": FIRST}
@@ -158,6 +172,24 @@ def test_what_pools_inherit_counts_for_the_size_limit():
     registries = {f"r{number}.example": "m.example" for number in range(500)}
     (error,) = errors({"worker": {"registries": registries}, "pools": {f"p{number}": {} for number in range(2000)}})
     assert "pools: 2,000 pools would inherit more than" in error
+
+
+@pytest.mark.parametrize(
+    ("entry", "url", "is_bypassed"),
+    [
+        ("example.com", "https://example.com", True),
+        ("example.com", "https://a.example.com", True),
+        ("example.com", "https://anexample.com", False),
+        ("*.example.com", "https://example.com", False),
+        (".example.com:5000", "http://a.example.com:5000", True),
+        ("a.example.com:80", "https://a.example.com", False),
+        ("10.8.0.1/24", "http://10.8.0.5:5000", True),
+        ("[fd00::5]:443", "https://[fd00::5]", True),
+        ("10.*", "https://10.8.0.5", False),
+    ],
+)
+def test_no_proxy_is_read_as_go_reads_it(entry, url, is_bypassed):
+    assert proxies.is_bypassed(url, [entry]) is is_bypassed
 
 
 def test_login_for_an_ipv6_address_is_in_no_name_of_a_table():

@@ -1,17 +1,20 @@
 """This module warns of registries and proxies with which images, CAs or logins would not go where the pillar seems to say."""
 
+import datetime
 import re
 import urllib.parse
 from collections.abc import Mapping
 from typing import Any
 
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.advice import proxies
 from k8s_core.model.config.derive import runtime
-from k8s_core.model.config.derive.runtime import ALL, DOCKER
+from k8s_core.model.config.derive.runtime import ALL, DOCKER, DOCKER_HOST
 from k8s_core.model.config.grammar import node_values
 from k8s_core.model.config.grammar.kinds import Notes
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.sections import NodeSettings, Registry, Shared
+from k8s_core.model.pki import pem
 from k8s_core.model.util import messages, net
 
 Registries = Mapping[str, Registry]
@@ -25,10 +28,11 @@ def notes(cfg: Shared, own: NodeSettings, pool: Mapping[str, Any]) -> Notes:
     yield from _unused(registries)
     yield from _fallbacks(registries, pool)
     yield from _mirrors(own)
-    if own["proxy"]["url"] and (text := proxies.unmatched(own["proxy"]["no_proxy"])):
-        yield ("proxy", "no_proxy"), text
+    yield from authorities(own, {})
+    if own["proxy"]["url"]:
+        yield from _proxy(cfg, own)
     if pool:
-        yield from _inherited_login(cfg["worker"], own, pool)
+        yield from _inherited_logins(cfg["worker"], own, pool)
 
 
 def _has_trust(registry: Registry) -> bool:
@@ -41,6 +45,8 @@ def _unused(registries: Registries) -> Notes:
     strangers, mirroring = [url for url, entry in entries.items() if not entry and url.startswith("https:")], {*entries.values()}
     for host, registry in registries.items():
         path = ("registries", host)
+        if host.startswith(f"{DOCKER}:"):
+            yield path, f"is not used, as images name Docker Hub without a port. Write {DOCKER}."
         if "ca" in registry and registry.get("skip_verify"):
             yield (*path, "ca"), "has no effect, as `skip_verify` accepts any certificate. Set that to false."
         if host in mirroring or not (_has_trust(registry) or "password" in registry):
@@ -49,6 +55,8 @@ def _unused(registries: Registries) -> Notes:
             yield path, text
         elif twins := [url for url in strangers if net.host(url) == net.host(f"https://{host}")]:
             yield path, f"is not used for the mirror {twins[0]}, whose port differs. That needs an entry {_key(twins[0])}."
+        elif "mirrors" not in registry and value_at(registries, ALL, "fallback") is False:
+            yield path, 'is never asked, as "*" has `fallback: false`. To pull from it directly, give it `mirrors: []`.'
 
 
 def _not_for_mirrors(registries: Registries, host: str) -> str:
@@ -114,6 +122,8 @@ def _mirrors(own: NodeSettings) -> Notes:
                     f"containerd would ask for {where.path}/v2/…. For a project of Harbor, or a similar prefix of image names, "
                     f"write {where.scheme}://{where.netloc}/v2{project}. If that path is right, add /v2 to it.",
                 )
+            elif where.hostname in (DOCKER, "hub.docker.com"):
+                yield path, f"{where.hostname} serves no images. Docker Hub's registry is https://{DOCKER_HOST}."
         # containerd 1 cannot parse a ] in a table's name, and containerd 2 finds a mirror in no other form.
         tables = urls if registry.get("fallback", True) else urls[:-1]
         if not runtime.releases(own) and (url := next((url for url in tables if "[" in url), "")):
@@ -124,8 +134,46 @@ def _mirrors(own: NodeSettings) -> Notes:
             )
 
 
-def _inherited_login(common: NodeSettings, own: NodeSettings, pool: Mapping[str, Any]) -> Notes:
-    """Yield a note if a pool uses a password of ``worker`` for another proxy."""
+def authorities(own: NodeSettings, secrets: runtime.Secrets) -> Notes:
+    """Yield a note for each ``ca`` that has expired, or of which containerd misses a part. A path or a missing key has none."""
+    now = datetime.datetime.now(datetime.timezone.utc)
+    for host, registry in own["registries"].items():
+        path, value = ("registries", host, "ca"), registry.get("ca", "")
+        with suppress(FormulaError):  # that is an error of ``runtime``
+            text = runtime.authority_text(value, secrets)
+            if "-----BEGIN" not in text:
+                continue
+            certificates, written = pem.certificates(text), str(value if isinstance(value, str) else secrets[value["pillar"]])
+            count = max(len(re.findall(rf"-{{3,}} ?{end} [A-Z0-9 ]*CERTIFICATE", written)) for end in ("BEGIN", "END"))
+            usable = len(re.findall(r"^-----BEGIN CERTIFICATE-----\s[^-]*^-----END CERTIFICATE-----", text, re.M))
+            if (until := max(certificate.not_valid_after_utc for certificate in certificates)) < now:
+                yield path, f"expired on {until:%Y-%m-%d}, so containerd accepts no certificate that it has signed."
+            elif usable < count:
+                yield path, f"containerd can read only {usable} of its {count} certificates. Check their BEGIN and END lines."
+
+
+def _proxy(cfg: Shared, own: NodeSettings) -> Notes:
+    proxy, registries = own["proxy"], own["registries"]
+    if text := proxies.unmatched(proxy["no_proxy"]):
+        yield ("proxy", "no_proxy"), text
+        return
+    server = cfg["worker"]["server"] or net.url(cfg["endpoint"]["host"] or next(iter(cfg["controllers"].values())), 443)
+    entries, mirroring = runtime.no_proxy(cfg, own, server).split(","), {*runtime.mirror_entries(registries).values()}
+    routes = [runtime.route(registries, host, mirroring) for host in registries]
+    urls = [url for mirrors, last in routes for url in (*mirrors, last) if url]
+    if (host := runtime.sandbox_registry(own)) not in registries and value_at(registries, ALL, "fallback") is not False:
+        urls.append(f"https://{host}")
+    hosts = {str(net.host(url)): True for url in urls if proxies.is_private(url) and not proxies.is_bypassed(url, entries)}
+    if hosts:
+        yield (
+            ("proxy",),
+            f"containerd would ask the proxy for {messages.some(hosts, 5)}, which is inside your network. Unless the proxy "
+            "is the way there, add that to `no_proxy`.",
+        )
+
+
+def _inherited_logins(common: NodeSettings, own: NodeSettings, pool: Mapping[str, Any]) -> Notes:
+    """Yield a note if a pool uses a password of ``worker`` for another proxy, or with another user name."""
     before, after = common["proxy"]["url"], own["proxy"]["url"]
     if before and after and own["proxy"]["password"] and value_at(pool, "proxy", "password") is None:
         is_exposed = before.startswith("https:") and after.startswith("http:")
@@ -135,3 +183,8 @@ def _inherited_login(common: NodeSettings, own: NodeSettings, pool: Mapping[str,
                 f"this pool inherits the password for {before} from `worker`, and sends it to {after}. Set `username` and "
                 "`password` in this pool's `proxy`: to null for no login, or to the login of this proxy.",
             )
+            return
+    for path in (("proxy",), *(("registries", host) for host in pool.get("registries") or ())):
+        name, former = (value_at(layer, *path, "username") for layer in (pool, common))
+        if name and former and name != former and value_at(pool, *path, "password") is None:
+            yield (*path, "username"), "gets the password of another user from `worker`. Write `password` beside it."

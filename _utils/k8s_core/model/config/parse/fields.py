@@ -8,13 +8,13 @@ from typing import Any
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.grammar.kinds import Path, unquoted
-from k8s_core.model.config.parse import node_fields
+from k8s_core.model.config.parse import kind_fields, node_fields
 from k8s_core.model.config.schema import listed
 from k8s_core.model.util import messages
 
-POLICY = "audit.k8s.io/Policy"  # the name of this file is free, so its kind stands for it
+POLICY, IMAGE_POLICY = "audit.k8s.io/Policy", "imagePolicy"
+ANY_CASE = (IMAGE_POLICY, node_schema.RUNTIME_CONFIG)  # their programs ignore the case of a field
 TABLES = {
-    POLICY: node_fields.POLICY,
     "kubelet.yaml": node_fields.KUBELET,
     "kube-proxy.yaml": node_fields.PROXY,
     node_schema.RUNTIME_CONFIG: node_fields.CONTAINERD,
@@ -26,8 +26,30 @@ SOURCE_ADVICE = "Unlike a component's file, a node's file has its content direct
 
 @functools.cache
 def schema(file: str) -> Any:
-    """Return the fields of a file and their types, or "any" for an unknown file."""
-    return json.loads(TABLES.get(file, '"any"'))
+    """Return the fields of a file and their types, or "any" for an unknown file. Where the name is free, ``file`` is its kind."""
+    return json.loads(TABLES[file]) if file in TABLES else _kinds().get(file, "any")
+
+
+@functools.cache
+def _kinds() -> dict[str, Any]:
+    return dict(json.loads(kind_fields.KINDS))
+
+
+def kind_of(document: Any) -> str:
+    """Return the API group and kind of a configuration file, as GROUP/KIND; "" for another document."""
+    if not isinstance(document, Mapping):
+        return ""
+    if IMAGE_POLICY in document and "kind" not in document:
+        return IMAGE_POLICY
+    return f"{str(document['apiVersion']).rpartition('/')[0]}/{document.get('kind')}" if "apiVersion" in document else ""
+
+
+def of_kind(document: Any, program: str) -> Iterator[tuple[Path, str]]:
+    """Yield the fields that a program ignores in a file of any name. A kind that is decoded strictly has no table."""
+    kind = kind_of(document)
+    if kind == IMAGE_POLICY:  # such a file may configure another plugin, too
+        document = {kind: document[kind]}
+    return ((path, unknown(kind, path, program)) for path in ignored(kind, document))
 
 
 def converted(value: Any, expected: Any) -> Any:
@@ -84,7 +106,7 @@ def _scalar(value: Any, expected: str) -> Any:
 
 def ignored(file: str, document: Any) -> list[Path]:
     """Return the fields of a document that its program does not know."""
-    return [path for path, _, expected in _walk(document, schema(file), ()) if not expected]
+    return [path for path, _, expected in _walk(document, schema(file), (), file in ANY_CASE) if not expected]
 
 
 def invalid_durations(file: str, document: Any) -> list[Path]:
@@ -93,15 +115,17 @@ def invalid_durations(file: str, document: Any) -> list[Path]:
     return [path for path, value in durations if value is not None and not DURATION.fullmatch(str(value))]
 
 
-def _walk(value: Any, expected: Any, path: Path) -> Iterator[tuple[Path, Any, str | None]]:
+def _walk(value: Any, expected: Any, path: Path, ignores_case: bool = False) -> Iterator[tuple[Path, Any, str | None]]:
     """Yield path, value and expected type of each field. An unknown field has no type."""
     if not isinstance(expected, dict):
         yield path, value, expected
     elif "[]" in expected:
-        yield from (entry for item in listed(value) for entry in _walk(item, expected["[]"], path))
+        yield from (entry for item in listed(value) for entry in _walk(item, expected["[]"], path, ignores_case))
     elif isinstance(value, Mapping) and not unquoted(value):  # a placeholder without quotes has its own note
+        table = {name.lower(): child for name, child in expected.items()} if ignores_case else expected
         for key, item in value.items():
-            yield from _walk(item, expected.get(key, expected.get("*")), (*path, str(key)))
+            child = table.get(str(key).lower() if ignores_case else key, table.get("*"))
+            yield from _walk(item, child, (*path, str(key)), ignores_case)
 
 
 def unknown(file: str, path: Path, program: str) -> str:
