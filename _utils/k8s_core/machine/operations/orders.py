@@ -100,7 +100,7 @@ def expect(cfg: ControllerConfig, what: Payload, name: str, size: int, sha256: s
 
 def expect_part(job: Job, needed: int) -> PartReceiver:
     """Prepare to receive the master's part of backups, which takes about ``needed`` bytes. The master has yet to seal it."""
-    cfg, encryption = pillar.valid(job, fresh=True), {}
+    cfg, encryption = pillar.valid(job, fresh=True), None
     with suppress(CommandExecutionError, OSError, KeyError):  # the master then describes the declared one
         encryption = encrypted.report(cfg)
     with exclusive(flushes=False):

@@ -1,6 +1,6 @@
 """This module defines what the master and a controller tell each other in a backup, a drill, an extraction or a transfer."""
 
-from typing import Any, Literal, TypedDict
+from typing import Literal, TypedDict
 
 from k8s_core.model.keys import configuration
 
@@ -73,7 +73,7 @@ class PartReceiver(TypedDict):
     """Tells where a controller receives the master's part of backups, and the encryption that the part has to describe."""
 
     receiver: Receiver
-    encryption: dict[str, Any]  # see ``k8s_encryption.live``; {} if that is not known
+    encryption: configuration.LiveEncryption | None  # None if that is not known
 
 
 class Parcel(TypedDict):
