@@ -58,12 +58,10 @@ TABLE = (
 
 
 def cpu_seconds(nodes):
-    """Return the user and system time of the nodes' cgroups, or 0 on a kernel without ``cpu.stat``."""
-    total = 0.0
-    for node in nodes:
-        paths = [directory / "cpu.stat" for directory in node.cgroup.directories if (directory / "cpu.stat").exists()]
-        total += int(paths[0].read_text().split()[1]) / 1e6 if paths else 0
-    return total
+    """Return the user and system time of the nodes' cgroups, or 0 on a host without cgroup v2."""
+    paths = [directory / "cpu.stat" for node in nodes for directory in node.cgroup.directories]
+    lines = [line for path in paths if path.exists() for line in path.read_text().splitlines()]
+    return sum(int(line.split()[1]) for line in lines if line.startswith("usage_usec ")) / 1e6  # only cgroup v2 has it
 
 
 def clocks(lab):
