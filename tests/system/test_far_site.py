@@ -74,9 +74,9 @@ def test_status_reads_no_secret_and_still_names_a_lost_key(cluster):
     for node in cluster.nodes:  # a consistent read waits until that server's cache has all Secrets
         cluster.kubectl("--server", f"https://{node.address}:6443", "get", "secrets", "--field-selector=metadata.name=none")
     scans, sent = stored.metric(cluster, SCANS), sum(stored.metric(cluster, SENT).values())
-    assert causes(cluster) == []
-    assert "Unknown" not in stored.runner(cluster, "k8s_rollout.deploy")
-    assert stored.metric(cluster, SCANS) == scans
+    assert (causes(cluster), stored.metric(cluster, SCANS)) == ([], scans)
+    output = stored.runner(cluster, "k8s_rollout.deploy")
+    assert ("Unknown" in output, stored.metric(cluster, SCANS)) == (False, scans), output
     assert sum(stored.metric(cluster, SENT).values()) - sent < SECRETS * SECRET_BYTES / 5
 
     key = "/registry/secrets/default/the-last"
