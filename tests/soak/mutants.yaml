@@ -15,7 +15,7 @@ areas:
   planning:
     code:
       master/controllers/plan.py:
-        [mode, rollout, needs, live_releases, target_releases, changes_release, is_healthy, _has_quorum, _is_downgrade,
+        [rollout, needs, live_releases, target_releases, changes_release, is_healthy, _has_quorum, _is_downgrade,
          replaced, _kept, _without_member, _membership, _workers_cut_off]
     tests: [tests/unit/master/controllers/test_plan.py]
   membership:
