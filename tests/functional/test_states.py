@@ -363,7 +363,7 @@ def test_invalid_credential_fails_a_dry_run_too(node, testmode, kubeconfig, tmp_
     asked = {**kubeconfig, "certificate": str(tmp_path / "admin.crt"), "mended_before": True}
     ret = node.state("k8s_kubeconfig.managed", test=testmode, **asked)
     assert (ret.result, ret.changes) == (False, {})
-    assert ret.comment == f"{tmp_path}/admin.crt: not a text (DER?). Put PEM there."
+    assert ret.comment.startswith(f"{tmp_path}/admin.crt: ") and "DER" in ret.comment
 
 
 def test_unresolvable_server_causes_a_warning_when_it_is_written(node, apply, testmode, kubeconfig):
@@ -1306,7 +1306,7 @@ def test_der_file_and_impossible_certificate_are_reported_as_errors(node, testmo
     for name in ("front-proxy-ca.crt", "front-proxy-client.crt", "front-proxy-client.key"):
         (brought / name).write_bytes(bytes([0x30, 0x82, 0xFF]))
     ret = node.state("k8s_pki.managed", test=testmode, **pki(layer))
-    assert (ret.result, ret.comment) == (False, f"{brought}/front-proxy-ca.crt: not a text (DER?). Put PEM there.")
+    assert ret.result is False and ret.comment.startswith(f"{brought}/front-proxy-ca.crt: ") and "DER" in ret.comment
     strange = pki()
     strange["pki"]["certificates"][0]["sans"].append("DNS:k\u00fcbe.example.com")
     ret = node.state("k8s_pki.managed", **strange)

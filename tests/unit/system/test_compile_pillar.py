@@ -5,9 +5,10 @@ import sys
 import pytest
 import salt.config
 
+from k8s_core import system
 from k8s_core.errors import ConfigError
 from k8s_core.model.config.parse import clusters
-from k8s_core.system import rendering
+from k8s_core.system import pillar_files, rendering
 from k8s_core.system.salt_minion import ERRORS
 
 BROKEN = {
@@ -70,8 +71,8 @@ def test_file_that_salt_cannot_decode_is_named(compile_files, tmp_path, name):
 
 
 def test_core_may_be_renewed_while_a_pillar_is_compiled(compile_files, monkeypatch):
-    monkeypatch.delitem(sys.modules, "k8s_core.system.pillar_files")
-    monkeypatch.delattr("k8s_core.system.pillar_files")
+    monkeypatch.delitem(sys.modules, pillar_files.__name__)
+    monkeypatch.delattr(system, "pillar_files")
     assert compile_files({"base/cluster": "a: 1\n"}) == {"a": 1}
 
 

@@ -7,6 +7,7 @@ from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import health
 from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.minions.formula import Formula
+from k8s_core.master.state import cluster
 from k8s_core.model.runs.result import Outcome
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
@@ -164,7 +165,7 @@ def test_survey_by_the_pillar_brings_the_defaults_to_a_cluster(
 ):
     run, sent = new_run(), []
     minions.functions[SURVEY] = lambda node, defaults=None, **_: sent.append(defaults) or node_status(node)
-    monkeypatch.setattr("k8s_core.master.state.cluster.read", lambda directory: mark)
+    monkeypatch.setattr(cluster, "read", lambda directory: mark)
     run.transport.view, formula = {"source": source}, run.declaration.formula
     Survey(required=False).execute(run)
     assert sent == [{formula.saltenv: formula.defaults} if is_sent else None] * len(NODES)
