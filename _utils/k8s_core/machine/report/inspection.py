@@ -1,7 +1,6 @@
 """Build a controller's response to the survey. The types are in ``model.controllers.status``."""
 
 import glob
-import json
 import os
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -58,9 +57,7 @@ def survey(
 ) -> ControllerStatus:
     """Return this controller's status. ``survey`` in ``_modules/k8s_controller.py`` documents the arguments."""
     code = synced.installed(job.opts["extension_modules"])
-    digest = synced.digest(json.dumps(code, sort_keys=True).encode())
     status: ControllerStatus = {
-        "formula": digest,
         "code": code,
         "saltenv": salt_minion.saltenv(job),
         "errors": job.functions["k8s_salt.errors"](),

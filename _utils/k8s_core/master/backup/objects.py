@@ -10,7 +10,6 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.model.backups.manifests import Omission
-from k8s_core.model.backups.resources import Selection
 from k8s_core.model.backups.results import Extracted
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import clock
@@ -25,25 +24,24 @@ REBIND = "Run the whole command below. Without its `kubectl annotate`, a second 
 class ExtractObjects(Step):
     """Writes the selected objects of a backup to a file for ``kubectl apply``."""
 
-    source: str  # a file or a name
-    selection: Selection
     part = "extraction"
 
     def execute(self, run: Run) -> Result:
+        source, selection = run.request.source["file"], run.request.selection  # the source is a file or a name
         path, controller = _output(run), drill.choose_controller(run)
         if run.test:
-            file = catalog.find(run, self.source)["path"] if catalog.is_name(self.source) else self.source
-            if file == self.source and not os.path.isfile(file):
+            file = catalog.find(run, source)["path"] if catalog.is_name(source) else source
+            if file == source and not os.path.isfile(file):
                 raise FormulaError(f"There is no file {file}. Next: `salt-run k8s_rollout.backups`")
-            message = f"{controller} would read {file}, and the objects with {self.selection} would be written to {path}."
+            message = f"{controller} would read {file}, and the objects with {selection} would be written to {path}."
             return Result(message, Outcome.PLANNED, summary=message)
-        contents = catalog.open_backup(run, self.source)
-        fetched, report = extraction.fetch(run, controller, contents, self.selection)
+        contents = catalog.open_backup(run, source)
+        fetched, report = extraction.fetch(run, controller, contents, selection)
         origin, remarks = f"{contents.label} ({contents.taken})", _remarks(report)
         unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] if report["unreadable"] else []
         if not report["count"]:
             advice = "Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"
-            heading = f"{origin} has no objects to extract with {self.selection}. Nothing was written."
+            heading = f"{origin} has no objects to extract with {selection}. Nothing was written."
             details = [*unreadable, *remarks] or [advice]
             raise FormulaError("\n".join([heading, *details]))
         written = extraction.write(run, fetched, path)

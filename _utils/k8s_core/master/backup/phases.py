@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 
 from k8s_core.master.backup import identity
-from k8s_core.master.backup.objects import ExtractObjects
-from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackupKeys, RemindOfIdentity, controllers_keep_keys
+from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackupKeys, RemindOfIdentity
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Run, Step, phase
@@ -14,7 +13,8 @@ KEYS = "Update the keys of scheduled backups"
 
 
 def have_keys_on_controllers(run: Run) -> bool:
-    return controllers_keep_keys(run.config)
+    """Tell whether the controllers take backups, which include the master's part, which ``RefreshBackupKeys`` delivers."""
+    return bool(run.config["backups"]["schedule"])
 
 
 @phase("")
@@ -73,8 +73,3 @@ def supply_keys(run: Run) -> Iterator[Step]:
 @phase("Test the backup")
 def drill(run: Run) -> Iterator[Step]:
     yield ProveBackup(source=run.request.source.get("file", ""))
-
-
-@phase("Extract the objects")
-def extract(run: Run) -> Iterator[Step]:
-    yield ExtractObjects("Extract the objects", run.request.source["file"], run.request.selection)

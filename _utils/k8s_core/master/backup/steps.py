@@ -16,7 +16,6 @@ from k8s_core.master.minions import remote
 from k8s_core.master.pki import material
 from k8s_core.master.report import backups as listing
 from k8s_core.model.backups import backup
-from k8s_core.model.config.types import Config
 from k8s_core.model.keys import configuration
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import messages
@@ -97,11 +96,6 @@ class BackUpFirst(Step):
             warnings.append(f"{path} was not uploaded: {exc}")
         message = " ".join([f"The backup from before this change is {path}{copy}. It opens with {opened_by}.", *pruned])
         return Result(message, changes={path: "made"}, warnings=[*warnings, message], fields={"backup": path})
-
-
-def controllers_keep_keys(config: Config) -> bool:
-    """Tell whether the controllers take backups, which include the master's part, which ``RefreshBackupKeys`` delivers."""
-    return bool(config["backups"]["schedule"])
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from k8s_core.errors import suppress
-from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
+from k8s_core.master.backup.phases import have_keys_on_controllers
+from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys
 from k8s_core.master.controllers import recording
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, PkiStep
 from k8s_core.master.controllers.steps import Apply, options
@@ -185,7 +186,7 @@ def _refusal(errors: list[str]) -> Step:
 
 def _carry_out(run: Run) -> Iterator[Step]:
     rotation, controllers = run.kept(KeyChange), list(run.config["controllers"])
-    refresh = [RefreshBackupKeys()] if controllers_keep_keys(run.config) else []
+    refresh = [RefreshBackupKeys()] if have_keys_on_controllers(run) else []
     is_replacing = bool(rotation.successors) or is_interrupted(run)
     _note_replacing(run, is_replacing)
     yield from run.announce([IssueCertificates(), AwaitCertificates(), *refresh])

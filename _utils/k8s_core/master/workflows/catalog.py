@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.backup import phases as backups
+from k8s_core.master.backup.objects import ExtractObjects
 from k8s_core.master.backup.steps import BackUpFirst, ListBackups, WriteBackup
 from k8s_core.master.controllers import departure, maintenance
 from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
@@ -44,7 +45,7 @@ WORKFLOWS = {
     Workflow.BACKUP: CatalogEntry(BACKUP, "backup"),
     Workflow.BACKUPS: CatalogEntry([ListBackups()], "listing"),
     Workflow.DRILL: CatalogEntry([Survey(required=False), backups.drill], "drill"),
-    Workflow.EXTRACT: CatalogEntry([Survey(required=False), backups.extract], "extraction"),
+    Workflow.EXTRACT: CatalogEntry([Survey(required=False), ExtractObjects("Extract the objects")], "extraction"),
     Workflow.RESTORE: CatalogEntry(operations.RESTORE, "restore"),
     Workflow.DEFRAGMENT: CatalogEntry(DEFRAGMENT, "defragmentation"),
     Workflow.WORKER: CatalogEntry(WORKER, "preparation"),

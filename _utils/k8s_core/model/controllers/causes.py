@@ -10,7 +10,6 @@ and a finding needs only services below those that it breaks, so two findings ca
 """
 
 import enum
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
@@ -119,36 +118,48 @@ class Advice(NamedTuple):
 
     summary: str  # "" if the detail of a finding says it all
     command: str  # a template with {node}, {subject}, {words} (the subject, split) and {file} (named after the subject)
-    section: str  # a heading on one of the ``RUNBOOK_PAGES``
+    section: str  # of the runbook, as page and anchor
     final: bool = False  # waiting cannot help
     breaks: tuple[str, ...] = ()  # the services that it breaks, in addition to ``Finding.component``
     needs: tuple[str, ...] = ()  # the services that it needs, in addition to ``Finding.needs``
-
-    @property
-    def link(self) -> str:
-        """Return the page and the anchor of the runbook's section."""
-        page = next(page for page, sections in RUNBOOK_PAGES.items() if self.section in sections)
-        return f"{page}#{re.sub('[,()]', '', self.section.lower()).replace(' ', '-')}"
 
 
 LOG = "Its log: "
 RUN = "salt-run k8s_rollout."
 JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
-# The headings of the runbook.
-DOWN, GONE = "A component is down", "A controller does not respond"
-HOST, ADDRESS = "A component would not survive a restart", "The shared address (virtual IP) does not work"
-BROKEN, CUT_OFF = "An etcd member is broken (corrupt data)", "An etcd member cannot reach its peers"
-FULL, DIFFER = "etcd is out of space (quota)", "etcd members are inconsistent"
-CORRUPT, DECRYPTION = "An object is corrupt, or its key is lost", "Decryption or decoding fails"
-NODE, NO_PODS = "A node is not ready", "A node is ready but does not work"
-NO_TRAFFIC, NO_DNS = "Pod networking fails", "Cluster DNS is down"
-EXPIRED, LEFT = "Certificates have expired or expire soon", "A certificate left by kubeadm expires"
-STALE, UNATTENDED = "A backup fails or is overdue", "A renewal or drill fails or is overdue"
-IDENTITY = "The identity of backups is missing or not stored"
-UNCHECKED = "A check could not run"
-EVICTED_KEY = "The key of an evicted machine still encrypts"
-UNSEALED = "Secrets are not sealed"
+# The sections of the runbook.
+CORRUPT = "docs/runbook-api.md#an-object-is-corrupt-or-its-key-is-lost"
+DECRYPTION = "docs/runbook-api.md#decryption-or-decoding-fails"
+CONVERSION = "docs/runbook-api.md#a-conversion-webhook-fails"
+AGGREGATED = "docs/runbook-api.md#an-aggregated-api-is-unavailable"
+WEBHOOK = "docs/runbook-api.md#a-webhook-blocks-writes"
+RBAC = "docs/runbook-api.md#rbac-defaults-are-missing"
+DOWN = "docs/runbook-controllers.md#a-component-is-down"
+HOST = "docs/runbook-controllers.md#a-component-would-not-survive-a-restart"
+GONE = "docs/runbook-controllers.md#a-controller-does-not-respond"
+DISK_FULL = "docs/runbook-controllers.md#a-disk-is-full"
+SLOW_DISK = "docs/runbook-controllers.md#a-disk-is-slow"
+ADDRESS = "docs/runbook-controllers.md#the-shared-address-virtual-ip-does-not-work"
+BROKEN = "docs/runbook-etcd.md#an-etcd-member-is-broken-corrupt-data"
+CUT_OFF = "docs/runbook-etcd.md#an-etcd-member-cannot-reach-its-peers"
+NO_QUORUM = "docs/runbook-etcd.md#etcd-has-no-quorum"
+FULL = "docs/runbook-etcd.md#etcd-is-out-of-space-quota"
+DIFFER = "docs/runbook-etcd.md#etcd-members-are-inconsistent"
+EVICTED_KEY = "docs/runbook-keys.md#the-key-of-an-evicted-machine-still-encrypts"
+EXPIRED = "docs/runbook-keys.md#certificates-have-expired-or-expire-soon"
+LEFT = "docs/runbook-keys.md#a-certificate-left-by-kubeadm-expires"
+STALE = "docs/runbook-keys.md#a-backup-fails-or-is-overdue"
+IDENTITY = "docs/runbook-keys.md#the-identity-of-backups-is-missing-or-not-stored"
+UNATTENDED = "docs/runbook-keys.md#a-renewal-or-drill-fails-or-is-overdue"
+NODE = "docs/runbook-nodes.md#a-node-is-not-ready"
+NO_PODS = "docs/runbook-nodes.md#a-node-is-ready-but-does-not-work"
+NO_TRAFFIC = "docs/runbook-nodes.md#pod-networking-fails"
+NO_DNS = "docs/runbook-nodes.md#cluster-dns-is-down"
+ROLLOUT = "docs/runbook-salt.md#a-rollout-fails"
+UNFINISHED = "docs/runbook-salt.md#an-operation-is-unfinished"
+UNCHECKED = "docs/runbook-salt.md#a-check-could-not-run"
+UNSEALED = "docs/runbook-salt.md#secrets-are-not-sealed"
 NO_RESTART = "Restart no API server: it may not become ready."
 OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
@@ -160,8 +171,8 @@ TABLE = {
         DOWN,
         breaks=(ETCD, API),
     ),
-    Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", "A rollout fails"),
-    Cause.UNFINISHED: Advice("", RUN + "status", "An operation is unfinished"),  # each operation has its own command
+    Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", ROLLOUT),
+    Cause.UNFINISHED: Advice("", RUN + "status", UNFINISHED),  # each operation has its own command
     Cause.MEMBER_BLOCKS: Advice(
         "etcd runs here without a quorum, and most members refuse to start, because their data differ from a running member's. "
         "Stop it, so that they can start. That deletes nothing. Then ask for the status again.",
@@ -172,7 +183,7 @@ TABLE = {
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
         RUN + "deploy",
-        "etcd has no quorum",
+        NO_QUORUM,
         breaks=OUTAGE,
     ),
     Cause.MEMBER_DAMAGED: Advice(
@@ -198,8 +209,8 @@ TABLE = {
     ),
     Cause.MEMBERS_DIFFER: Advice("", "salt {node} k8s_etcd.members", DIFFER),
     Cause.ETCD_FULL: Advice("", RUN + "defragment", FULL, breaks=(WRITES,)),
-    Cause.DISK_FULL: Advice("", "salt {node} disk.usage", "A disk is full"),
-    Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", "A disk is slow", breaks=(ETCD,)),
+    Cause.DISK_FULL: Advice("", "salt {node} disk.usage", DISK_FULL),
+    Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", SLOW_DISK, breaks=(ETCD,)),
     Cause.UNREADABLE_OBJECT: Advice(
         f"A stored object cannot be read. {NO_RESTART} Bring its key back, or move it aside.",
         "salt {node} k8s_etcd.quarantine {subject}",
@@ -216,14 +227,12 @@ TABLE = {
         JOURNAL,
         DECRYPTION,
     ),
-    Cause.RBAC_DEFAULTS: Advice(
-        "Kubernetes' default RBAC objects are missing.", RUN + "repair", "RBAC defaults are missing", True
-    ),
+    Cause.RBAC_DEFAULTS: Advice("Kubernetes' default RBAC objects are missing.", RUN + "repair", RBAC, True),
     Cause.WEBHOOK: Advice(
         "An admission webhook blocks writes. Repair its service, or save and delete its configuration, which switches off "
         "what it enforces.",
         "kubectl get {subject} -o yaml >> {file} && kubectl delete {subject}",  # a second run must not empty the file
-        "A webhook blocks writes",
+        WEBHOOK,
         True,
     ),
     Cause.HOST_SETTING: Advice("", "salt {node} cmd.run {subject}", HOST),
@@ -238,12 +247,12 @@ TABLE = {
         "A conversion webhook fails, so custom objects cannot be read. Repair its service. Delete neither the objects nor "
         "their CRD.",
         "kubectl get crd {subject} -o jsonpath={{.spec.conversion.webhook.clientConfig}}",
-        "A conversion webhook fails",
+        CONVERSION,
     ),
     Cause.AGGREGATED_API: Advice(
         "An aggregated API is unavailable, so discovery is incomplete and namespaces cannot be deleted. Repair its service.",
         "kubectl describe apiservice {subject}",
-        "An aggregated API is unavailable",
+        AGGREGATED,
     ),
     Cause.NODE_MISSING: Advice("The master knows this node, but no rollout has finished its registration.", RUN + "deploy", NODE),
     Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
@@ -308,30 +317,8 @@ TABLE = {
     Cause.IDENTITY_NOT_STORED: Advice("", RUN + "identity stored=True", IDENTITY),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s={subject}", UNCHECKED),
     Cause.CHECK_FAILED: Advice("", RUN + "support", UNCHECKED),
-    Cause.REFUSED: Advice("", RUN + "plan", "A rollout fails"),
-    Cause.RISKY: Advice("", RUN + "plan", "A rollout fails"),
-}
-RUNBOOK_PAGES = {
-    "docs/runbook-api.md": (
-        CORRUPT,
-        DECRYPTION,
-        "A conversion webhook fails",
-        "An aggregated API is unavailable",
-        "A webhook blocks writes",
-        "RBAC defaults are missing",
-    ),
-    "docs/runbook-controllers.md": (
-        DOWN,
-        HOST,
-        GONE,
-        "A disk is full",
-        "A disk is slow",
-        ADDRESS,
-    ),
-    "docs/runbook-etcd.md": (BROKEN, CUT_OFF, "etcd has no quorum", FULL, DIFFER),
-    "docs/runbook-keys.md": (EVICTED_KEY, EXPIRED, LEFT, STALE, IDENTITY, UNATTENDED),
-    "docs/runbook-nodes.md": (NODE, NO_PODS, NO_TRAFFIC, NO_DNS),
-    "docs/runbook-salt.md": ("A rollout fails", "An operation is unfinished", UNCHECKED, UNSEALED),
+    Cause.REFUSED: Advice("", RUN + "plan", ROLLOUT),
+    Cause.RISKY: Advice("", RUN + "plan", ROLLOUT),
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
@@ -385,7 +372,7 @@ class Finding(NamedTuple):
             "cause": self.cause.value,
             "message": f"{advice.summary} {self.detail}".strip(),
             "next": f"{command} cluster={cluster}" if cluster and command.startswith(RUN) else command,
-            "runbook": advice.link,
+            "runbook": advice.section,
         }
 
     def explain(self, machine: str, message: str = "") -> str:

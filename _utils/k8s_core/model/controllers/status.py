@@ -70,7 +70,6 @@ class Edits(TypedDict):
 class ControllerStatus(TypedDict, total=False):
     """Holds a controller's response to the survey. With an invalid pillar, the fields below ``pillar`` are missing."""
 
-    formula: str  # a digest of ``code``
     code: dict[str, str]  # digests of the formula's Python files, by their paths below extension_modules
     saltenv: str  # from which it takes SLS
     errors: list[str]

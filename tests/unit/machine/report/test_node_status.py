@@ -39,7 +39,7 @@ def test_invalid_pillar_is_reported_alone(survey, node):
     node.opts["pillar"][VIEW] = {"source": "pillar"}
     status = survey()
     assert (status["errors"], status["unrendered"]) == (["kubernetes_controller:a: no such key."], False)
-    assert status.keys() == {"formula", "code", "saltenv", "errors", "pillar", "unrendered"}
+    assert status.keys() == {"code", "saltenv", "errors", "pillar", "unrendered"}
 
 
 def test_unrendered_pillar_is_marked(survey, node):

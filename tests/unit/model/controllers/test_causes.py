@@ -44,8 +44,9 @@ def shown(entries):
 
 @pytest.mark.parametrize("cause", Cause)
 def test_cause_has_command_and_section(cause):
-    page = ROOT / Finding(cause).problem("c1")["runbook"].partition("#")[0]
-    assert causes.TABLE[cause].section in re.findall(r"^## (.+)$", page.read_text(), re.M)
+    page, anchor = Finding(cause).problem("c1")["runbook"].split("#")
+    headings = re.findall(r"^## (.+)$", (ROOT / page).read_text(), re.M)
+    assert anchor in [re.sub("[,()]", "", heading.lower()).replace(" ", "-") for heading in headings]
     programs = r"salt c1 |salt-run k8s_rollout\.|kubectl |ssh root@c1 |tools/configure-master "
     assert re.match(programs, Finding(cause, subject="c1").problem("c1")["next"])
 
