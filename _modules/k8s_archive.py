@@ -9,7 +9,7 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master.minions import remote
+from k8s_core.master.minions import orders, remote
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.pki import archive
 from k8s_core.master.state import cluster
@@ -64,8 +64,10 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
 
     def live(text: str) -> bool | None:
         with contextlib.closing(Transport(__opts__)) as transport:
-            statuses = transport.ask(cluster.read(directory).get("nodes", ()), remote.controller.survey()).results
-        reports = [status["keys"] for status in statuses.values() if "keys" in status]
+            replies = transport.ask(cluster.read(directory).get("nodes", ()), remote.controller.survey())
+        if replies.unsynced:
+            raise CommandExecutionError(f"{', '.join(replies.unsynced)}: {orders.unsynced(replies.unsynced)}")
+        reports = [status["keys"] for status in replies.results.values() if "keys" in status]
         used = {report["encryption"].get(os.path.basename(name)) for report in reports} - {None}
         return fingerprints.of_secret(text) in used if used else None
 

@@ -54,7 +54,7 @@ def sign(cluster: KnownName = None, test: Switch = False, **environments: Any) -
     try:
         with contextlib.closing(Transport(__opts__, declaration.saltenv, declaration.pillarenv)) as transport:
             in_force = declaration.in_force(cluster)
-            requests = signer.run(transport, in_force.resolve(in_force.declared(cluster)), test)
+            requests = signer.run(transport, declaration.formula, in_force.resolve(in_force.declared(cluster)), test)
     except (CommandExecutionError, OSError) as exc:
         __context__["retcode"] = 1
         return {"retcode": 1, "error": files.explain(exc)}

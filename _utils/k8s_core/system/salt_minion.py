@@ -61,7 +61,7 @@ def environment(job: Job, saltenv: str | None, pillarenv: str | None) -> Iterato
             refresh(job)
         yield
     finally:
-        del job.context[ENVIRONMENT]
+        job.context.pop(ENVIRONMENT, None)  # before Salt 3008, jobs in threads share their context
         # Without multiprocessing, the minion itself has the pillar of this call.
         if (saltenv or pillarenv) and not job.opts.get("multiprocessing", True):
             refresh(job)

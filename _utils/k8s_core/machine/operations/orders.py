@@ -98,11 +98,13 @@ def expect(cfg: ControllerConfig, what: Payload, name: str, size: int, sha256: s
         return transfer.expect(transfer.snapshot_path(cfg["components"], name) + suffix, directory, size, sha256, needed)
 
 
-def expect_part(job: Job, needed: int) -> PartReceiver:
-    """Prepare to receive the master's part of backups, which takes about ``needed`` bytes. The master has yet to seal it."""
+def expect_part(job: Job, receivers: Sequence[str], needed: int) -> PartReceiver:
+    """Report the encryption that the master's part of backups has to describe. The ``receivers`` make room for that part."""
     cfg, encryption = pillar.valid(job, fresh=True), None
     with suppress(CommandExecutionError, OSError, KeyError):  # the master then describes the declared one
         encryption = encrypted.report(cfg)
+    if job.opts["id"] not in receivers:
+        return {"receiver": None, "encryption": encryption}
     with exclusive(flushes=False):
         directory = transfer.directory(cfg["components"])
         transfer.sweep(directory)

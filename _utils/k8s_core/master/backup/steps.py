@@ -171,14 +171,15 @@ def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
 def _deliver_part(run: Run, controllers: list[str], encryption: identity.Encryption, master_part: part.Part) -> None:
     """Seal the master's part and send it. The other controllers are asked, too, because it describes the encryption of all."""
     size = sum(len(file.data) + TAR_ENTRY for file in master_part.members.values())
-    replies = run.transport.ask(run.cluster.controllers, remote.backup.expect_part(2 * size))  # the file and its window
+    needed = 2 * size  # the file and its window
+    replies = run.transport.ask(run.cluster.controllers, remote.backup.expect_part(controllers, needed))
     receivers = replies.renamed({minion: minion for minion in controllers}).required()
     live = _live_encryption(run, {minion: reply["encryption"] for minion, reply in replies.results.items()})
     data = archives.pack(part.seal(run.config, encryption, master_part, part.facts(run.config, live)))
     with tempfile.NamedTemporaryFile() as file:
         file.write(data)
         file.flush()
-        states = {minion: reply["receiver"] for minion, reply in receivers.items()}
+        states = {minion: reply["receiver"] for minion, reply in receivers.items() if reply["receiver"] is not None}
         transfer.send(run, states, file.name, hashlib.sha256(data).hexdigest())
 
 

@@ -43,7 +43,6 @@ from k8s_core.system import files, pillar_cache
 from k8s_core.system.run import last_line
 from k8s_core.system.waiting import Deadline
 
-NO_FUNCTION = "is not available"  # Salt says only in these words that a minion lacks a function
 RETURN_S = 2.5  # the least time allowed for a job to reach a minion, and for its response to return
 RETURN_SHARE = 0.2  # of the timeout, so that a longer one also helps a busy controller whose check uses all of its time
 
@@ -103,7 +102,7 @@ def _findings(run: Run, controller: str, responses: Mapping[str, Diagnosis | str
     if isinstance(response, dict):
         return [Finding.load(fields) for fields in response["findings"]]
     if controller in responses:
-        if NO_FUNCTION in str(response):
+        if remote.NO_FUNCTION in str(response):
             return [Finding(Cause.NOT_SYNCED)]
         return [causes.unknown("this controller", last_line(str(response)) or "no result")]
     if controller in run.transport.alive:

@@ -12,7 +12,7 @@ from typing import Any
 import yaml
 
 from k8s_core.errors import ConfigError, FormulaError, origin, suppress
-from k8s_core.master.diagnosis.status import NO_FUNCTION, ShowStatus
+from k8s_core.master.diagnosis.status import ShowStatus
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import references
@@ -115,7 +115,7 @@ def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
     for minion, response in responses:
         if isinstance(response, str):
             reason = last_line(response)
-            advice = f" Run `salt {shell.target(minion)} saltutil.sync_all`." if NO_FUNCTION in reason else ""
+            advice = f" Run `salt {shell.target(minion)} saltutil.sync_all`." if remote.NO_FUNCTION in reason else ""
             missing.append(f"{minion}: versions and journals: {reason.rstrip('.')}.{advice}")
             continue
         machines[minion] = machines.get(minion, {}) | response["versions"]

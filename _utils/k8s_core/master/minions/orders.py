@@ -1,5 +1,6 @@
 """Runs steps of a backup or a restore on controllers."""
 
+import shlex
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
@@ -36,7 +37,13 @@ def ask_any(
 ) -> tuple[dict[str, Value], list[str]]:
     """Run a step on controllers. Return the results of those that succeeded, and an error for each of the others."""
     replies = transport.ask(minions, call, ACTIVITIES.get(call.function, ""), give_up=give_up, meanwhile=meanwhile)
+    failures = replies.failures | {minion: unsynced([minion]) for minion in replies.unsynced}
     return replies.results, [
-        f"{minion}: {replies.failures.get(minion) or minion_keys.no_response(minion, minion_keys.known(transport.opts))}"
+        f"{minion}: {failures.get(minion) or minion_keys.no_response(minion, minion_keys.known(transport.opts))}"
         for minion in replies.errors
     ]
+
+
+def unsynced(minions: Sequence[str]) -> str:
+    """Return the error of a command that installs no modules, for minions that lack them."""
+    return f"This release's modules are missing there. Run `salt -L {shlex.quote(','.join(minions))} saltutil.sync_all`."

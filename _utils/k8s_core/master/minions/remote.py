@@ -17,6 +17,7 @@ from k8s_core.system.run import last_line
 
 __all__ = ["NO_RESPONSE", "Replies", "adoption", "api", "backup", "controller", "node", "operation"]
 NO_RESPONSE = "the minion did not respond"
+NO_FUNCTION = "is not available"  # Salt says only in these words that a minion lacks a function
 Value = TypeVar("Value")
 
 
@@ -58,6 +59,11 @@ class Replies(Generic[Value]):
         """Return the result or the failure of each minion that has responded."""
         both: dict[str, Value | str] = {**self.results, **self.failures}
         return {name: both[name] for name in self.asked if name in both}
+
+    @property
+    def unsynced(self) -> list[str]:
+        """Return the minions that lack the function, as after an update of the formula."""
+        return [name for name, failure in self.failures.items() if failure.rstrip().endswith(f"' {NO_FUNCTION}.")]
 
     def required(self) -> dict[str, Value]:
         """Return the results. Raises FormulaError unless each minion has one."""

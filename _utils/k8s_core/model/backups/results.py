@@ -72,7 +72,7 @@ class Receiver(TypedDict):
 class PartReceiver(TypedDict):
     """Tells where a controller receives the master's part of backups, and the encryption that the part has to describe."""
 
-    receiver: Receiver
+    receiver: Receiver | None  # None if it has that part already
     encryption: configuration.LiveEncryption | None  # None if that is not known
 
 
