@@ -36,6 +36,7 @@ from k8s_core.master.backup import identity as master_identity
 from k8s_core.master.backup.identity import Encryption
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.remote import Replies
 from k8s_core.model.backups import backup
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.pki import pem
@@ -439,7 +440,7 @@ def test_name_means_this_clusters_backup(resolve, identity, tmp_path):
         (tmp_path / cluster).mkdir()
         (tmp_path / cluster / f"{name}.tar.age").touch()
         (tmp_path / cluster / f"{name}.json").write_text(json.dumps({"cluster": cluster}))
-    transport = SimpleNamespace(call=lambda nodes, *_, **__: {node: {} for node in nodes})
+    transport = SimpleNamespace(ask=lambda nodes, *_, **__: Replies(nodes, {node: {} for node in nodes}, {}))
     run = Run(Request(Workflow.DRILL), config, SimpleNamespace(declared=lambda *_: {}), transport)
     for cluster in ("aa", "bb"):
         (tmp_path / "cluster.json").write_text(json.dumps({"state": "founded", "kube_system": cluster}))
