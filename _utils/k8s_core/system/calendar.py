@@ -19,6 +19,10 @@ ELAPSE = re.compile(r"^ *(?:Next elapse|Iter\w*\.? #\d+|\(in UTC\)): \w+ (\S+) (
 TIME_OF_DAY = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
 
 
+class Rejected(FormulaError):
+    """systemd does not take a text for a calendar event."""
+
+
 def is_available() -> bool:
     return bool(shutil.which(PROGRAM))
 
@@ -27,14 +31,15 @@ def occurrences(schedule: str, after: float, count: int = 1) -> list[float]:
     """
     Return the next times of a schedule in seconds since the epoch; fewer than ``count`` if it ends before.
 
-    Raises FormulaError with systemd's reason if it is no calendar event.
+    Raises ``Rejected`` with systemd's reason if it is no calendar event, and FormulaError if systemd cannot be asked.
     """
     if TIME_OF_DAY.fullmatch(schedule):  # as all defaults are, which each status asks for
         return [*itertools.islice(_daily(datetime.time.fromisoformat(schedule), after), count)]
     command = [PROGRAM, "calendar", f"--base-time=@{int(after)}", f"--iterations={count}", "--", schedule]
     process = run.program(command, {"TZ": os.environ["TZ"]} if "TZ" in os.environ else {}, timeout_s=20)
     if process.returncode:
-        raise FormulaError(process.stderr.strip().partition("\n")[0] or f"{PROGRAM} cannot read {schedule!r}")
+        reason = process.stderr.strip().partition("\n")[0] or f"{PROGRAM} cannot read {schedule!r}"
+        raise (Rejected if reason.startswith("Failed to parse calendar") else FormulaError)(reason)
     return sorted({clock.epoch(f"{day}T{hour}Z") for day, hour in ELAPSE.findall(process.stdout)})
 
 

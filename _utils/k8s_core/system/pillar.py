@@ -277,7 +277,9 @@ def _load(
             defaults = _defaults(job) if defaults is None else _checked(defaults)
             if of_cluster or job.opts.get("__role") == "master":
                 return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=job.minion))
-            return dict(_resolve(job, defaults, _declared(pillar), _facts(job), pillar))
+            cfg = _resolve(job, defaults, _declared(pillar), _facts(job), pillar)
+            # There may be no master, or one without systemd. A deployed schedule must not block a renewal or a restore.
+            return {"errors": errors} if (errors := schedules.errors(cfg)) else dict(cfg)
     except ConfigError as exc:
         return {"errors": exc.errors}
 
@@ -290,8 +292,6 @@ def _resolve(
     declared = declared if job.has_master else schedule.without_master(declared)
     kept = releases.kept(defaults, declared, files.text)
     cfg = succession.resolved(lambda own: resolve.resolve(kept, own, facts), declared, lambda cfg: _successors(pillar, cfg))
-    if is_sure and (errors := schedules.errors(cfg)):  # there may be no master, or one without systemd
-        raise ConfigError(errors)
     remarks = releases.notes(defaults, cfg) + cfg["notes"]
     holds_edits = (cfg["rollout"]["mode"] != "automatic" or not is_sure) and os.path.islink(f"{cfg['conf_dir']}/live")
     # A renewal or a repair must not depend on a package for backups that only a deploy sets up.

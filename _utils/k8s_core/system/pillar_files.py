@@ -34,6 +34,7 @@ RENDERERS = os.path.join(os.path.dirname(__file__), "renderers")
 CURRENT: contextvars.ContextVar["RenderedFiles"] = contextvars.ContextVar("k8s_pillar_files")
 DECLARATION = re.compile(rf"""{PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?["']?[ \t]*:""")  # a literal start is searched fast
 TAG = re.compile(r"\{[{%#].{0,1000}?[}%#]\}", re.S)  # of Jinja
+COMMENT = re.compile(r"\{#.{0,1000}?#\}", re.S)
 IMPORT = re.compile(r"""\{%[-+]?\s*(import\w*|include|from)\s+(?:["']([^"']+)["'](?!\s*[~+%|.][^}]))?""")  # no name: computed
 LARGE = 1 << 19
 SHOWN = 20  # warnings of one file
@@ -156,12 +157,12 @@ def _check_text(renderer: str, text: str, path: str, is_ours: bool, is_nested: b
 
 def _check_imports(template: str, path: str, roots: list[str], is_ours: bool, seen: set[str]) -> Iterator[str]:
     """Check the files that a template imports, as no renderer gets them. Yield those that it imports as YAML."""
-    for statement, name in dict.fromkeys(IMPORT.findall(template)):
+    for statement, name in dict.fromkeys(IMPORT.findall(COMMENT.sub("", template))):
         file = find([os.path.dirname(path)] if name.startswith(("./", "../")) else roots, name)
         if statement == "import_yaml":
             yield file
         if statement == "import_yaml" and not name:  # it may be any YAML file
-            for other in (other for root in roots for other in pathlib.Path(root).rglob("*.y*ml")):
+            for other in (other for root in roots for kind in ("*.y*ml", "*.sls") for other in pathlib.Path(root).rglob(kind)):
                 with suppress(OSError):
                     limits.check_aliases(encoding.plain(other.read_bytes()), str(other))
         if not file or file in seen:

@@ -10,7 +10,7 @@ from k8s_core.model.config.grammar import oncalendar
 from k8s_core.model.config.grammar.kinds import Invalid
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Shared
-from k8s_core.system import calendar, files, run
+from k8s_core.system import calendar, files
 
 RUNS = 1000  # that are searched for gaps: more than a week of quarter hours
 
@@ -20,10 +20,10 @@ def _rejection(schedule: str) -> str:
     try:
         if calendar.is_available() and not calendar.occurrences(schedule, time.time()):
             return "is in the past, or on a day that no calendar has, so it would never run"
-    except run.Failed as exc:  # such as a timeout, which says nothing about the schedule
-        log_ignored(exc)
-    except FormulaError as exc:
+    except calendar.Rejected as exc:
         return f"systemd rejects it ({exc}). Write {oncalendar.EXPECTED}. A time zone is UTC, or a name such as Europe/Berlin"
+    except FormulaError as exc:  # such as a timeout, which says nothing about the schedule
+        log_ignored(exc)
     return ""
 
 

@@ -190,7 +190,7 @@ def _of_cluster(cfg: ControllerConfig, scan_s: float, on_request: bool) -> list[
 def _members(cfg: ControllerConfig, scan: bool, on_request: bool) -> Results:
     etcd, api = cfg["components"].get(ETCD), cfg["components"].get(API)
     findings = consensus.findings(cfg["components"], scan=scan)
-    if on_request and not scan and any(finding.cause is Cause.MEMBERS_DIFFER for finding in findings):
+    if on_request and not scan and any(causes.SAME_DATA in finding.needs for finding in findings):
         scan = True  # a repair goes by the present data, and the kept hashes are up to ten minutes old
         findings = consensus.findings(cfg["components"], scan=scan)
     yield from _numbered("members of etcd", findings)

@@ -80,7 +80,7 @@ def failure(run: Run) -> Iterator[Step]:
         skip = "" if run.request.workflow is Workflow.REBOOT and not run.test else leave_out(run, run.set_aside)
         summaries = [result.summary for result in run.results[-2:] if result.summary]  # which a failed run would not print
         parts = [*summaries, *parts, f"That holds up no other node. Fix it, and run the next command. {skip}".rstrip()]
-    next_command = run.kept(AsideList).next_command(run)
+    next_command = run.kept(AsideList).next_command(run) if run.is_complete else ""
     text = "\n".join([*parts, f"  Next: {next_command}"] if next_command else parts)
     if run.request.scheduled or (run.test and any(result.outcome is Outcome.PLANNED for result in run.results)):
         pending = f"{'would set' if run.test else 'has set'} aside {some(run.set_aside)}"
