@@ -99,8 +99,8 @@ def test_new_check_is_known_to_status_plan_gate_and_spares(cluster, monkeypatch)
     monkeypatch.setitem(node_health.CHECKS, "fan", NodeCheck(Impact.UNFIT, Cause.NODE_SETTING))
     health, broken = Nodes.health, {*WORKERS[1:]}
 
-    def with_fan(self, name):
-        report, has_failed = health(self, name), name in broken or self.cluster.machines[name].boots
+    def with_fan(self, name, sends=False):
+        report, has_failed = health(self, name, sends), name in broken or self.cluster.machines[name].boots
         return report | {"checks": report["checks"] | {"fan": "the fan stands still" if has_failed else ""}}
 
     monkeypatch.setattr(Nodes, "health", with_fan)
