@@ -3,6 +3,8 @@
 import json
 import os
 import re
+import runpy
+import sys
 from unittest import mock
 
 import pytest
@@ -13,6 +15,7 @@ from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Operation, OperationKind, Relation
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.runs.result import Outcome
+from tests.support import ROOT
 from tests.support.simulated import operator_machine, operator_nodes
 from tests.support.simulated.operator_machine import MONTH_S, NODES, next_commands, tree
 from tests.support.simulated.simulation import Interruption, Machine
@@ -223,3 +226,9 @@ def test_open_directory_is_refused_before_a_repair(cluster):
     cluster.machines["c3"].running.discard("etcd")
     before, trace = cluster.snapshot(), cluster.run("repair", confirm=True)
     assert ("c1: /opt lets another account" in trace.text, cluster.snapshot()) == (True, before)
+
+
+def test_mutants_change_code_that_exists(monkeypatch):
+    monkeypatch.setattr(sys, "argv", ["operations"])
+    with pytest.raises(SystemExit, match="usage: "):
+        runpy.run_path(str(ROOT / "tests/soak/operations"))
