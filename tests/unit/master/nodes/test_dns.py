@@ -181,7 +181,8 @@ def test_node_that_is_set_aside_is_reported_beside_dns_and_after_a_stop(cluster,
     late = {step.subject: step.result for step in trace.steps if isinstance(step, LateFailure)}
     assert [*late[""].fields["set_aside"]] == ["w2"]
     assert "DNS" in late or interruption
-    assert all(result.message.endswith("Next: salt-run k8s_rollout.deploy") for result in late.values())
+    advised = [subject for subject, result in late.items() if result.message.endswith("Next: salt-run k8s_rollout.deploy")]
+    assert advised == [subject for subject in late if subject or not interruption]  # a stop has its own advice
 
 
 def test_timer_neither_makes_a_change_nor_repeats_an_undone_one(cluster):
