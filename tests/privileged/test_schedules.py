@@ -85,3 +85,8 @@ def test_systemd_is_not_asked_about_the_schedule_of_the_installed_timer(tmp_path
     assert "backups:schedule: " in "".join(schedules.errors(cfg))
     (tmp_path / "backup.timer").write_text("[Timer]\nOnCalendar=2020-01-01\n")
     assert schedules.errors(cfg) == []
+
+
+def test_systemd_that_cannot_judge_rejects_no_schedule(monkeypatch):
+    monkeypatch.setattr(calendar, "PROGRAM", "false")
+    assert schedules.check("Tue 04:17") == "Tue 04:17"

@@ -49,3 +49,7 @@ def test_limit_is_for_the_clusters_whole_file_and_spares_the_plain_text_of_other
     assert compiled(site=text)["two"] == 1
     with pytest.raises(rendering.Unrendered, match="cluster.sls, line 3: the file has more than"):
         compiled(cluster=CLUSTER + text)
+
+
+def test_import_in_a_comment_is_not_checked(compiled):
+    assert compiled(site='{# {% import_yaml "data.yaml" as data %} #}other: 1', imported=BOMB)["other"] == 1
