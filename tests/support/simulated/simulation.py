@@ -259,7 +259,7 @@ class Cluster:
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
         self.silent, self.alive = set(), set()
-        self.view, self.running_config = PILLAR_VIEW, None  # of the present run
+        self.view, self.running_config, self.is_renewal = PILLAR_VIEW, None, False  # of the present run
         self.is_unrendered = False  # a file of the pillar has a syntax error
         self.name = None  # of the cluster on its master
         self.age = datetime.timedelta()  # by which its certificates have grown older; ``wait`` does not age them
@@ -284,7 +284,7 @@ class Cluster:
         request = replace(request, pillar=with_ignored(request.pillar, ignore))
         self.state.mkdir(exist_ok=True)
         self.trace, self.rehearsed, self.shares, self.silenced = trace, {}, {}, False
-        self.silent, self.alive = set(), set()
+        self.silent, self.alive, self.is_renewal = set(), set(), request.is_renewal
         keys = {"_list": lambda opts: self.salt_keys, "reject": lambda opts, node: self.rejected.add(node)}
         make = making.make if self.writes_backups and workflow == "backup" else self._back_up
         with (
@@ -832,7 +832,9 @@ class Cluster:
     def _check_order(self, component, nodes, interrupts):
         if not any(self.machines[node].live for node in self.controllers):
             self.rehearsed = dict.fromkeys(self.controllers)  # the first rollout has nothing to rehearse on
-        if missing := [node for node in self.controllers if node not in self.rehearsed]:
+        # A renewal leaves out a controller that an interrupted deploy has not installed.
+        waiting = {node for node in self.controllers if self.is_renewal and self.machines[node].live.keys() < {*ORDER}}
+        if missing := [node for node in self.controllers if node not in {*self.rehearsed, *(waiting - {*nodes})}]:
             self.violations.append(f"{component} changed on {nodes} before the rehearsal of {missing}")
         elif stale := [
             node for node in nodes if self.rehearsed[node] and self._pem(self.rehearsed[node]) != self._pem(self.declared(node))
