@@ -543,6 +543,8 @@ class NodeOperator(Operator):
             return
         cluster, before = self.cluster, self._restarts()
         cluster.declare(worker={"between_waves": {"storage": CONDITION | {"timeout_s": 300, "stable_s": 10}}})
+        if reboots:  # which uses only what is deployed
+            assert self.run("deploy").errors == []
         cluster.rebuild_s = rebuild_s or 0
         cluster.responses |= {} if rebuild_s else {"k8s_api.unmet": ["volume data is faulted"]}
         arguments = {"reboot": WORKERS, "confirm": True} if reboots else {}
