@@ -232,7 +232,8 @@ def _needed(request: Request, present: Declaration, deployed: PillarCopy, transp
     with suppress(ConfigError):
         edited = present.copy(request.cluster)
     if request.workflow is Workflow.EVICT:  # which refuses a machine that the pillar still declares
-        return [edit for edit in edited.edits(needs.of_machines([request.evict])) if "value" not in edit]
+        entries = edited.edits(needs.of_machines([request.evict]))
+        return [{"path": entry["path"]} for entry in entries if entry.get("value") is None]  # null declares no machine
     paths = needs.of_lost_controllers(deployed, edited, silent)
     of_data = list[Edit]()
     if request.workflow is Workflow.RESTORE:
