@@ -135,6 +135,7 @@ class Operator(RuleBasedStateMachine):
         self.cluster = self.original.copy(self.root / "pki")
         self.names, self.previews, self.evicted, self.keys, self.log = itertools.count(4), {}, set(), set(), []
         self.serving, self.has_failed = self.cluster.etcd, False
+        self.joining = set()  # new controllers that a deploy has recorded with its own configuration, and not installed
         self.ever_run = set()  # each part of a machine, with each value that it has had on any of them
         self.rebooted = {}  # by machine, the beginning and the end of the run that last rebooted it
         self._count_keys()
@@ -170,6 +171,8 @@ class Operator(RuleBasedStateMachine):
         if request.workflow is Workflow.DEPLOY:
             self._check_upgrade(machines, was_whole and cluster.backups == backups)
             self._check_record(deployed)
+            added = self.joining | {*self._controllers()}.difference(deployed["controllers"] if deployed else cluster.nodes)
+            self.joining = {name for name in added if "kube-scheduler" not in cluster.machines[name].live}
         else:
             self._check_machines(request, machines, deployed)
             self._check_stored_pillars(request, deployed, {*self._backups()} - {*files})
@@ -234,7 +237,7 @@ class Operator(RuleBasedStateMachine):
         known = {*deployed["controllers"], *deployed.get("workers", ())} if deployed else {*cluster.machines}
         for name, part in after.keys() - before.keys():
             assert name in known and not request.is_renewal, f"{request.workflow.value} has installed {name}"
-            assert (part, after[name, part]) in self.ever_run, (
+            assert name in self.joining or (part, after[name, part]) in self.ever_run, (
                 f"{request.workflow.value} has installed an edit of {part} on {name}"
             )
 
@@ -443,7 +446,11 @@ class Operator(RuleBasedStateMachine):
             machine.responds = True
         self.run("reboot", reboot=PATCH, confirm=True)
 
-    @rule(member=st.booleans(), upgrade=st.booleans(), interruption=interruptions(["Repair", "Survey", *ROLLOUT_STEPS]))
+    @rule(
+        member=st.booleans(),
+        upgrade=st.booleans(),
+        interruption=interruptions(["RestartApiServer", "MoveDataAside", "Survey", *ROLLOUT_STEPS]),
+    )
     def break_and_repair(self, member, upgrade, interruption):
         cluster, node = self.cluster, self._controllers()[-1]
         if not member:

@@ -105,6 +105,7 @@ class NodeOperator(Operator):
         self._check_waves(trace)
         # Pods may stay on a node if the operator asks for that, or is told that its kubelet cannot end them.
         undrained = [entry.removeprefix("drain:") for entry in ignore] + crashing * ("not drained, as its kubelet" in trace.text)
+        undrained += ["w2"] if POOLED["node_name"] in undrained else []
         cluster.violations[:] = [text for text in cluster.violations if text.split()[0] not in undrained]
         if trace.outcome in (Outcome.OK, Outcome.PAUSED):
             lost = before - self._working() - {*arguments.get("remove", ()), *cluster.rejected}

@@ -236,6 +236,12 @@ def test_eviction_takes_only_the_omission_of_its_machine(cluster, name, key, kin
     assert [*cluster.members] == [node for node in NODES if node != name]
 
 
+def test_eviction_takes_null_in_workers_for_an_omission(cluster):
+    cluster.declare(workers={"w1": None})
+    assert cluster.run("evict", evict="w1", confirm=True).errors == []
+    assert "w1" not in deployed(cluster).get("workers", {})
+
+
 def test_eviction_gives_no_new_key_to_another_controller_that_the_pillar_lacks(cluster):
     cluster.declare(["c1"])
     before, trace = tree(cluster.directory), cluster.run("evict", evict="c3", confirm=True)
