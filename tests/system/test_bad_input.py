@@ -51,6 +51,8 @@ def test_other_spellings_restart_nothing(cluster):
     data = json.loads(cluster.kubectl("get", "configmap", "texts", "-o", "jsonpath={.data}").stdout)
     cluster.kubectl("delete", "configmap", "texts")
     assert data == {"9000": "08123", "a": "y", "b": "🙂 $a: #b"}
+    cluster.pillar(None)  # or the lab's own pillar would be a pending edit in later tests
+    assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
 
 
 def test_an_interface_that_the_node_lacks_is_refused_in_both_modes(cluster):

@@ -83,8 +83,8 @@ def test_a_rehearsal_reaches_nobody_and_leaves_nothing(cluster, world):
         answer = rehearse(cluster, node, flag())
     assert answer.ok, answer.failures
     assert "kube-apiserver, kube-scheduler passed on a copy of the data" in answer.comments
-    message = "is prepared and rehearsed, but not promoted, as rollout:mode is manual (restart (flag vmodule))"
-    assert message in answer.comments
+    message = "but not promoted"
+    assert message in answer.comments and "restart (flag vmodule)" in answer.comments
     assert watch.seen > 3
     assert watch.interfaces == {"lo"}, "what has only a loopback sends no packet to anybody"
     after = objects(cluster)

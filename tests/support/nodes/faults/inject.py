@@ -286,7 +286,7 @@ def material(change):
 def authority(world, name):
     """Return a CA of the lab's master, able to sign."""
     directory = world.share.parents[2] / "authorities"
-    found = object.__new__(world.new_authority)
+    found = world.new_authority(name)
     found.x509 = x509.load_pem_x509_certificate((directory / f"{name}.crt").read_bytes())
     found.private = serialization.load_pem_private_key((directory / f"{name}.key").read_bytes(), None)
     return found
