@@ -42,6 +42,7 @@ CHANGES = ("deploy", "renew", "reboot", "repair", "evict", "backup", *ROTATIONS)
 ROLLOUT_STEPS = ["Apply", "IssueCertificates", "CheckHealth", "WriteKubeconfig"]
 OUTAGE_STEPS = ["StopControlPlane", "ExchangeData", "StartControlPlane"]
 RESTORE_STEPS = [*OUTAGE_STEPS, "PrepareData", "FinishRestore", "AdoptKeys", "Apply"]
+ROLLED = {"release", "scheduler:settings:v"}  # the edits that show in the running components
 MID_DEPLOY = [*range(10, 22), *range(4, 10)]  # after so many steps. Hypothesis prefers the first values
 REPLACEMENT_STEPS = ["StopAll", "StartAll", "ReplaceKeys", "IssueCertificates", "AdvanceRotation", "BackUpFirst"]
 MISTAKES = {  # which a deploy refuses; the last is on a machine, so every rollout does
@@ -218,7 +219,7 @@ class Operator(RuleBasedStateMachine):
     def _check_record(self, former):
         """A deploy records a release or a flag only once all controllers run it."""
         deployed = pending_edits.deployed(self.cluster)
-        if former and pending_edits.differences(former, deployed) & {"release", "scheduler:settings:v"}:
+        if former and pending_edits.differences(former, deployed) & ROLLED:
             level = deployed.get("scheduler", {}).get("settings", {}).get("v")
             for machine in self._declared():
                 live = machine.live.get("kube-scheduler")
@@ -247,11 +248,12 @@ class Operator(RuleBasedStateMachine):
             return
         own = {OWN_KEYS.get(request.workflow), f"controllers:{request.evict}"}
         recorded = pending_edits.differences(deployed, pending_edits.deployed(self.cluster))
-        edits = {key for key in recorded - own if key.split(":")[:2] != ["workers", request.evict]}
+        self._check_record(deployed)  # a deploy may have stopped after its last controller, and before its record
+        edits = {key for key in recorded - own - ROLLED if key.split(":")[:2] != ["workers", request.evict]}
         assert not edits, f"{request.workflow.value} has recorded {sorted(edits)} as deployed"
         for path in backups:
             saved = pending_edits.in_backup(path)
-            edits = pending_edits.differences(deployed, saved) - {"release", "etcd:release"}
+            edits = pending_edits.differences(deployed, saved) - {"release", "etcd:release"} - (recorded & ROLLED)
             assert not edits, f"a backup has the pending edits of {sorted(edits)}"
             running = {machine.live[API].release for machine in self.cluster.machines.values() if API in machine.live}
             assert saved["release"] in running, "a backup has a pending release"
