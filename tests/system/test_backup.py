@@ -111,7 +111,7 @@ def test_a_deleted_namespace_comes_back_once_the_former_key_is_declared(cluster,
         told = runner(cluster, "k8s_rollout.restore", path, confirm)
     print(f"no API server was ready for {poll.longest:.1f} s")
     assert f"k8s_rollout.restore former={confirm.partition('=')[2]}" in told
-    assert "kube-apiserver (settings that need a new key or file)" in told
+    assert "from the pillar, and no others: encryption" in told
     assert differing(before, objects(node)) == []
     secret = cluster.kubectl("-n", "precious", "get", "secret", "kept", "-o", "jsonpath={.data.key}").stdout
     assert base64.b64decode(secret) == b"value"

@@ -74,9 +74,10 @@ def test_damaged_leader_gives_no_snapshot_and_no_member_is_paused(cluster):
         other.exec(["bash", "-c", f"{ETCDCTL}etcdctl move-leader {member}"], check=False)
     assert metric(cluster, "etcd_server_is_leader")[node.name] == 1
 
-    assert re.search("snapshot from controller-[23]", back_up(cluster))
-    compact(cluster)
-    assert f"{node.name}: its etcd member does not have the data of the cluster's majority" in back_up(cluster)
+    compact(cluster)  # the kept hashes are from before the damage
+    output = back_up(cluster)
+    assert re.search("snapshot from controller-[23]", output)
+    assert f"{node.name}: its etcd member does not have the data of the cluster's majority" in output
 
 
 def test_preview_sends_the_snapshot_to_one_controller_and_the_restore_to_all(cluster):
