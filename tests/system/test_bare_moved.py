@@ -17,6 +17,7 @@ from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, variant
 def cluster(disposable):
     """A cluster with a Secret."""
     cluster = variant(disposable, SHORT_REHEARSAL)
+    runner(cluster, "k8s_rollout.deploy")  # or that setting would be a pending edit
     cluster.kubectl("create", "namespace", "precious")
     cluster.kubectl("-n", "precious", "create", "secret", "generic", "kept", "--from-literal=key=value")
     cluster.token("precious")  # then the controller manager has added its objects
