@@ -15,7 +15,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.machine.rollout import balancer
 from tests.support import ROOT
-from tests.support.nodes import vrrp
+from tests.support.nodes import advice, vrrp
 from tests.support.nodes.variants import SHORT_REHEARSAL, UNREHEARSED, merge
 
 ADDRESS, PKI = "10.8.0.100", "srv/kubernetes_controller/pki/admin"
@@ -100,9 +100,8 @@ def test_a_second_run_changes_nothing(endpoint):
 def test_renewal_keeps_an_edit_of_the_load_balancer_and_a_deploy_replaces_it(endpoint):
     node, path = endpoint.nodes[0], f"{HOME}/live/haproxy.conf"
     node.exec(["sed", "-i", "1i # edited", path])
-    process = endpoint.orchestrate(sls=["k8s_rollout.renew"])
-    assert process.returncode == 0
-    assert f"{HOME}/live/ was edited on the machine" in " ".join((process.stdout + process.stderr).split())
+    assert endpoint.orchestrate(sls=["k8s_rollout.renew"]).returncode == 0
+    assert [note for note in advice.status(endpoint)["status"]["notes"] if note.startswith(f"{node.name}: {HOME}/live/")]
     assert "# edited" in node.exec(["cat", path]).stdout
     assert endpoint.orchestrate().returncode == 0
     assert "# edited" not in node.exec(["cat", path]).stdout
