@@ -232,8 +232,9 @@ def _needed(request: Request, present: Declaration, deployed: PillarCopy, transp
     with suppress(ConfigError):
         edited = present.copy(request.cluster)
     if request.workflow is Workflow.EVICT:  # which refuses a machine that the pillar still declares
-        entries = edited.edits(needs.of_machines([request.evict]))
-        return [{"path": entry["path"]} for entry in entries if entry.get("value") is None]  # null declares no machine
+        # Null declares no machine. It may stand at a key above the entry, of which only that entry is taken.
+        entries = needs.of_machines([request.evict])
+        return [{"path": [*path]} for path in entries if edited.edits([path])[0].get("value") is None]
     paths = needs.of_lost_controllers(deployed, edited, silent)
     of_data = list[Edit]()
     if request.workflow is Workflow.RESTORE:

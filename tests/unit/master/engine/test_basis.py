@@ -242,6 +242,13 @@ def test_eviction_takes_null_in_workers_for_an_omission(cluster):
     assert "w1" not in deployed(cluster).get("workers", {})
 
 
+def test_eviction_takes_only_its_machine_from_a_pillar_without_the_cluster(cluster):
+    former = deployed(cluster)
+    del cluster.whole_pillar[PILLAR]
+    assert cluster.run("evict", evict="w1", confirm=True).errors == []
+    assert differences(former, deployed(cluster)) == {"workers:w1:address"}
+
+
 def test_eviction_gives_no_new_key_to_another_controller_that_the_pillar_lacks(cluster):
     cluster.declare(["c1"])
     before, trace = tree(cluster.directory), cluster.run("evict", evict="c3", confirm=True)
