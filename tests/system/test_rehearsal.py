@@ -69,6 +69,13 @@ class Watch(Watching):
             self.interfaces |= {line.split(":")[0].strip() for line in done.stdout.splitlines()[2:]}
 
 
+def stays_the_same(cluster):
+    """Tell whether the controller manager has finished writing, which it begins only after it has got its lease."""
+    before = objects(cluster)
+    time.sleep(5)
+    return objects(cluster) == before
+
+
 def rehearse(cluster, node, declared, manual=True):
     cluster.pillar({**declared, "rollout": {**declared.get("rollout", {}), **({"mode": "manual"} if manual else {})}})
     return cluster.apply(target=node.name)[node.name]
@@ -76,6 +83,7 @@ def rehearse(cluster, node, declared, manual=True):
 
 def test_a_rehearsal_reaches_nobody_and_leaves_nothing(cluster, world):
     cluster.wait_for("endpoints and leaders", cluster.settled)
+    cluster.wait_for("a new cluster's own objects", lambda: stays_the_same(cluster))
     node, before, registered = world.node, objects(cluster), cluster.registered()
     log = world.node.root / "var/log/kubernetes/kube-apiserver/audit.log"
     logged = log.stat().st_size
@@ -83,8 +91,8 @@ def test_a_rehearsal_reaches_nobody_and_leaves_nothing(cluster, world):
         answer = rehearse(cluster, node, flag())
     assert answer.ok, answer.failures
     assert "kube-apiserver, kube-scheduler passed on a copy of the data" in answer.comments
-    message = "but not promoted"
-    assert message in answer.comments and "restart (flag vmodule)" in answer.comments
+    message = "is prepared and rehearsed, but not promoted, as only a deploy does that (restart (flag vmodule))"
+    assert message in answer.comments
     assert watch.seen > 3
     assert watch.interfaces == {"lo"}, "what has only a loopback sends no packet to anybody"
     after = objects(cluster)
