@@ -20,7 +20,6 @@ import yaml
 from k8s_core.machine.cluster import manifests
 from k8s_core.machine.generation import store
 from k8s_core.machine.kubelet import layout
-from k8s_core.master.nodes import dns
 from tests.support.simulated.simulated_dns import GOOD
 from tests.support.simulated.simulation import Cluster, Machine, address
 
@@ -92,7 +91,7 @@ def interrupted(cluster: Cluster) -> None:
         cluster.call([], "test.ping")
 
     declare_deaf_image(cluster)
-    with mock.patch.object(dns._Change, "_await_pods", kill):
+    with mock.patch("k8s_core.master.nodes.dns._Change._await_pods", kill):
         cluster.run("deploy")
 
 

@@ -15,7 +15,7 @@ from k8s_core.machine.etcd import snapshot
 from k8s_core.model.backups.backup import SnapshotSource
 from k8s_core.model.util.units import MIB
 from k8s_core.system import compression, waiting
-from k8s_core.system.run import CutOff, Failed
+from k8s_core.system.run import CutOff, ProgramError
 from tests.support import TIMEOUT_S
 
 
@@ -113,7 +113,9 @@ def test_checksum_may_span_two_blocks(tmp_path, beyond):
     assert gzip.decompress((tmp_path / "db.gz").read_bytes()) == content
 
 
-@pytest.mark.parametrize("first", [{"totalKey": 0}, Failed(["etcdutl"], "integrity check failed")], ids=["empty", "unreadable"])
+@pytest.mark.parametrize(
+    "first", [{"totalKey": 0}, ProgramError(["etcdutl"], "integrity check failed")], ids=["empty", "unreadable"]
+)
 def test_snapshot_of_a_damaged_database_is_replaced_by_that_of_the_next_member(save, first):
     save.facts.side_effect = [first, {"totalKey": 5}]
     assert save(as_etcdctl)["member"] == "second"

@@ -196,9 +196,9 @@ def test_nothing_is_installed_where_others_can_write(node, download, tmp_path, n
 
 def test_root_runs_no_program_that_others_can_replace(tmp_path):
     program = shutil.copy("/bin/true", give(write(tmp_path / "etcd/file").parent, "games", 0o755))
-    with pytest.raises(run.Failed, match="lets another account replace"):
+    with pytest.raises(run.ProgramError, match="lets another account replace"):
         run.program([program], account=run.Credentials(0, 0))
-    with pytest.raises(run.Failed, match="lets another account replace"):
+    with pytest.raises(run.ProgramError, match="lets another account replace"):
         run.program(["true"], {"PATH": f"{tmp_path}/etcd:/usr/bin"})
 
 

@@ -45,7 +45,7 @@ ROOMS = {
         *("preflight", "rollout", "backup", "operations", "report"),
     ],
     "master": [
-        *("minions", "pki", "report", "state", "engine", "controllers", "nodes"),
+        *("minions", "pki", "report", "state", "engine", "controllers", "nodes", "roll", "actions", "addons"),
         *("preflight", "backup", "adoption", "rotations", "diagnosis", "workflows", "commands"),
     ],
 }
@@ -261,7 +261,7 @@ def test_only_the_helper_compares_the_clock():
         "master.commands.parallel",  # it waits for the pipes of several processes, each with its own age
         "master.engine.reporter",  # it paces output and saves, and never waits
         "master.minions.transport",  # it waits for events, and counts the silence of each minion
-        "master.nodes.gate",  # it computes the length of a single pause
+        "master.roll.gate",  # it computes the length of a single pause
     }
 
 

@@ -17,7 +17,7 @@ from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import conditions as on_controller
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions.remote import Replies
-from k8s_core.master.nodes import conditions
+from k8s_core.master.roll import conditions
 from k8s_core.model.formats import shell
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.system import waiting

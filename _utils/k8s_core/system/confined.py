@@ -23,7 +23,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypedDict, TypeVar
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Credentials, CutOff, Failed, finish
+from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Credentials, CutOff, ProgramError, finish
 
 TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy machine
 MOST_MIB = 4  # that it may say; the longest --help has 150 KB
@@ -84,7 +84,7 @@ def run(command: list[str], writable: str | None = None, account: Credentials = 
         output = finish(process, command, TIMEOUT_S, MOST_MIB).stdout
     except CutOff as exc:
         raise _unasked(command, exc.reason) from exc
-    except Failed as exc:
+    except ProgramError as exc:
         raise FormulaError(f"{_asked(command)}: {exc.reason}.") from exc
     if process.returncode == -signal.SIGKILL:
         raise _unasked(command, "it was killed by SIGKILL")

@@ -16,7 +16,7 @@ ATTEMPTS = 3  # a request or its reply may be lost
 
 
 def route(address: str) -> dict[str, Any]:
-    """Return the kernel's route to an address (``dev``, ``prefsrc``, ``gateway``). Raises run.Failed if there is none."""
+    """Return the kernel's route to an address (``dev``, ``prefsrc``, ``gateway``). Raises run.ProgramError if there is none."""
     return dict(json.loads(run.output(run.program(["ip", "-json", "route", "get", address])))[0])
 
 

@@ -60,7 +60,7 @@ def resolve(path: str, key: str) -> str:
     script = 'stat --file-system -- "$1/." >/dev/null 2>&1; exec realpath --canonicalize-missing -- "$1"'
     try:
         return run.output(run.program(["sh", "-c", script, "sh", path], timeout_s=TIMEOUT_S)).removesuffix("\n")
-    except run.Failed as exc:
+    except run.ProgramError as exc:
         raise FormulaError(f"{key}: the file system of {path} does not respond: {exc.reason}.") from exc
 
 

@@ -38,7 +38,7 @@ ROOT = Credentials(0, 0)
 NOBODY = Credentials(65533, 65533)  # of no account, so nobody's files can be written and nobody's processes be reached
 
 
-class Failed(FormulaError):
+class ProgramError(FormulaError):
     """A program failed. ``reason`` is without its name."""
 
     def __init__(self, command: Command, reason: str) -> None:
@@ -47,7 +47,7 @@ class Failed(FormulaError):
         self.reason = reason
 
 
-class CutOff(Failed):
+class CutOff(ProgramError):
     """A program timed out, or was killed by a signal."""
 
 
@@ -69,7 +69,7 @@ def program(
     Run a program and return its status, which is for the caller to judge (see ``output``), and its output.
 
     Its environment has only ``env`` and PATH. After ``timeout_s``, or ``most_mib`` of output, it is killed with its children.
-    That raises Failed, as does a failure to start. It has the rights of ``account``, and starts in ``directory`` even if it
+    That raises ProgramError, as does a failure to start. It has the rights of ``account``, and starts in ``directory`` even if it
     cannot pass the parents. ``stdin`` must be less than the 64 KiB that a pipe buffers.
 
     A program that reads or writes all of the data runs ``within`` a systemd slice, with a low weight, as the first victim if
@@ -82,7 +82,7 @@ def program(
         pipe.write(stdin.encode())
     result = finish(process, command, timeout_s, most_mib)
     if account and result.returncode in NOT_STARTED and result.stderr.startswith("setpriv: failed to execute "):
-        raise Failed(command, result.stderr.strip().rpartition(": ")[2])
+        raise ProgramError(command, result.stderr.strip().rpartition(": ")[2])
     return result
 
 
@@ -95,13 +95,13 @@ def as_account(account: Credentials, end: str = "KILL") -> list[str]:
 
 
 def output(result: subprocess.CompletedProcess[str]) -> str:
-    """Return the output of a program that had to succeed. Raises Failed with its last line, or CutOff after a signal."""
+    """Return the output of a program that had to succeed. Raises ProgramError with its last line, or CutOff after a signal."""
     if result.returncode == -signal.SIGKILL:
         raise Killed(result.args, "it was killed by SIGKILL (is this machine out of memory?)")
     if result.returncode < 0:
         raise CutOff(result.args, f"it was killed by {signal.Signals(-result.returncode).name}")
     if result.returncode:
-        raise Failed(result.args, last_line(result.stderr) or last_line(result.stdout) or f"status {result.returncode}")
+        raise ProgramError(result.args, last_line(result.stderr) or last_line(result.stdout) or f"status {result.returncode}")
     return result.stdout
 
 
@@ -132,7 +132,7 @@ def finish(
                     if not part:
                         selector.unregister(key.fileobj)
                 if sum(map(len, output.values())) > most_mib * MIB:
-                    raise Failed(command, f"killed: output exceeded {most_mib} MiB")
+                    raise ProgramError(command, f"killed: output exceeded {most_mib} MiB")
         process.wait(deadline.left_s)
     except subprocess.TimeoutExpired as exc:
         raise CutOff(command, f"timed out after {timeout_s:g} s") from exc
@@ -150,7 +150,7 @@ class Companion:
     """A program that goes on beside this process, and ends with it at the latest."""
 
     def __init__(self, command: Command, env: Mapping[str, str] | None = None, account: Credentials = NOBODY) -> None:
-        """Start it, see ``program``. Raises Failed."""
+        """Start it, see ``program``. Raises ProgramError."""
         self._process = _start(as_account(account, end="TERM"), command, env, account, stdin=subprocess.DEVNULL)
         self.pid = self._process.pid
         self._complaints: collections.deque[bytes] = collections.deque(maxlen=16)
@@ -185,16 +185,16 @@ class Companion:
 def _start(
     prefix: list[str], command: Command, env: Mapping[str, str] | None, account: Credentials | None, **options: Any
 ) -> subprocess.Popen[bytes]:
-    """Start a program. Raises Failed if that fails, or if it is to run as root and another account could have replaced it."""
+    """Start a program. Raises ProgramError if that fails, or if it is to run as root and another account could have replaced it."""
     environment = {"PATH": os.environ.get("PATH", PATH), **(env or {})}
     is_root = (account.user if account else os.geteuid()) == ROOT.user
     path = shutil.which(os.fsdecode(command[0]), path=environment["PATH"]) if is_root else None
     if path and (error := files.untrusted(os.path.abspath(path))):
-        raise Failed(command, error)
+        raise ProgramError(command, error)
     try:
         return subprocess.Popen([*prefix, *command], env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options)
     except OSError as exc:
-        raise Failed(command, exc.strerror or str(exc)) from exc
+        raise ProgramError(command, exc.strerror or str(exc)) from exc
 
 
 def _low_priority(within: str) -> list[str]:

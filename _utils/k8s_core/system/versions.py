@@ -14,6 +14,6 @@ def of_machine() -> dict[str, str]:
     versions |= {"kernel": platform.release(), "architecture": platform.machine(), "os": "unknown", "systemd": "unknown"}
     with suppress(OSError):
         versions["os"] = platform.freedesktop_os_release()["PRETTY_NAME"]
-    with suppress(run.Failed):
+    with suppress(run.ProgramError):
         versions["systemd"] = run.output(run.program(["systemctl", "--version"], timeout_s=5)).partition("\n")[0]
     return versions

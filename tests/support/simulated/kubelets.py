@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from k8s_core.master.nodes.update import KubeletUpdate
-from k8s_core.master.nodes.wave import PassGate
+from k8s_core.master.actions.update import KubeletUpdate
+from k8s_core.master.roll.wave import PassGate
 from tests.support.simulated.simulation import Cluster, Machine, address
 
 OLD, NEW = "1.36.3", "1.37.2"

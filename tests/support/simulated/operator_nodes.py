@@ -14,8 +14,8 @@ import re
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from k8s_core.master.nodes.wave import Drain
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll.wave import Drain
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments

@@ -22,5 +22,5 @@ def test_file_damaged_by_a_power_cut_is_skipped(monkeypatch, stderr):
 
 @pytest.mark.parametrize("warning", ["", DAMAGED])
 def test_unreadable_journal_is_an_error(monkeypatch, warning):
-    with pytest.raises(run.Failed, match="Input/output error"):
+    with pytest.raises(run.ProgramError, match="Input/output error"):
         search(monkeypatch, 1, "", f"{warning}Failed to iterate through journal: Input/output error\n")

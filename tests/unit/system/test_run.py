@@ -47,7 +47,7 @@ def is_running(pid):
 def test_limit_kills_the_command_and_its_children(script, limit, reason, tmp_path):
     script = f"sleep 3600 >&- 2>&- & echo $$ $! >{tmp_path}/pids; {script}"
     deadline = time.monotonic() + TIMEOUT_S
-    with pytest.raises(run.Failed) as raised:
+    with pytest.raises(run.ProgramError) as raised:
         sh(script, **limit)
     assert (raised.value.reason, str(raised.value)) == (reason, f"sh -c {script}: {reason}")
     shell, child = (tmp_path / "pids").read_text().split()
@@ -57,7 +57,7 @@ def test_limit_kills_the_command_and_its_children(script, limit, reason, tmp_pat
 
 
 def test_a_program_that_is_not_there_is_named():
-    with pytest.raises(run.Failed, match="^/none --a --b --c …: No such file or directory$"):
+    with pytest.raises(run.ProgramError, match="^/none --a --b --c …: No such file or directory$"):
         run.program(["/none", "--a", "--b", "--c", "--d"])
 
 
@@ -72,7 +72,7 @@ def test_a_program_that_is_not_there_is_named():
     ],
 )
 def test_what_a_program_said_last_is_why_it_failed(script, reason):
-    with pytest.raises(run.Failed) as raised:
+    with pytest.raises(run.ProgramError) as raised:
         run.output(sh(script))
     assert raised.value.reason == reason
     assert run.output(sh("echo fine")) == "fine\n"

@@ -59,7 +59,7 @@ def install(conf_dir: str, contents: dict[str, bytes]) -> None:
         files.write(path, data.decode(errors="surrogateescape"))
     try:
         run.output(run.program(["/bin/sh", launcher, "--check"]))
-    except run.Failed:
+    except run.ProgramError:
         os.unlink(launcher)
         raise
 

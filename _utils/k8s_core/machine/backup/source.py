@@ -91,7 +91,7 @@ def _facts(component: Component, path: str) -> dict[str, Any]:
         facts = snapshot.facts(component, path)
     except run.CutOff:  # which says nothing about the snapshot
         raise
-    except run.Failed as exc:
+    except run.ProgramError as exc:
         raise packing.BadSnapshot(f"etcdutl cannot read the snapshot: {exc.reason.strip()}") from exc
     if not facts.get("totalKey"):
         raise packing.BadSnapshot("the snapshot is empty")

@@ -237,7 +237,7 @@ def execute(
         process = run.program(command, access, timeout_s=timeout_s + 3 * dial_s, account=reader(access), stdin=stdin, **options)
         if process.returncode < 0:
             run.output(process)
-    except run.Failed as exc:
+    except run.ProgramError as exc:
         raise EtcdError(f"{program}: {exc.reason}", killed=isinstance(exc, run.Killed)) from exc
     if process.returncode and not (partly and process.stdout.strip()):
         raise EtcdError(_reason(process.stderr + process.stdout))

@@ -1,4 +1,4 @@
-"""Read and apply the objects of CoreDNS, and run its test pod. The master decides; see ``master/nodes/dns.py``."""
+"""Read and apply the objects of CoreDNS, and run its test pod. The master decides; see ``master/addons/dns.py``."""
 
 import json
 import shlex

@@ -121,7 +121,7 @@ def of_files(directory: str, target: str) -> None:
 def facts(component: Component, path: str) -> dict[str, Any]:
     """
     Return what ``etcdutl`` says of a snapshot, or of the file ``db`` of a member that does not run: ``revision``, ``totalKey``,
-    ``totalSize`` and ``hash``. Raises system.run.Failed if the file is damaged.
+    ``totalSize`` and ``hash``. Raises system.run.ProgramError if the file is damaged.
     """
     directory, name = os.path.split(path)
     owner = os.stat(directory)
@@ -132,7 +132,7 @@ def facts(component: Component, path: str) -> dict[str, Any]:
 
 
 def restore(component: Component, path: str, flags: dict[str, str], account: run.Credentials) -> None:
-    """Verify a snapshot and restore it as ``account``, with ``flags`` of etcdutl ("" for a switch). Raises system.run.Failed."""
+    """Verify a snapshot and restore it as ``account``, with ``flags`` of etcdutl ("" for a switch). Raises system.run.ProgramError."""
     arguments = [f"--{flag}={value}" if value else f"--{flag}" for flag, value in flags.items()]
     with _lent(path, account) as place:
         _of_all_data([etcdutl(component), "snapshot", "restore", DRAFT, *arguments], place, account)
@@ -210,7 +210,7 @@ def _verify(component: Component, path: str, place: str, account: run.Credential
             return
     except run.CutOff as exc:
         raise Unanswered(f"{path} could not be verified: {exc.reason}. Run this again.") from exc
-    except run.Failed as exc:
+    except run.ProgramError as exc:
         reason = exc.reason
     raise Unanswered(
         f"{path} is not a good snapshot: {reason.strip().rstrip('.')}. The data of this cluster may be damaged: compare its "

@@ -237,7 +237,7 @@ def _revision(component: Component) -> int:
             return int(etcdctl.status(component, etcdctl.environment(component))["header"].get("revision", 0))
         return 0
     path = f"{component['settings']['data-dir']}/member/snap/db"
-    with suppress(run.Failed):
+    with suppress(run.ProgramError):
         return snapshot.facts(component, path).get("revision", 0) if os.path.exists(path) else 0
     return 0
 

@@ -44,7 +44,7 @@ def _not_free(address: str, interface: str, controllers: Collection[str], may_be
         return []
     try:
         route = link.route(address)
-    except run.Failed as exc:
+    except run.ProgramError as exc:
         route = {"dev": exc.reason}
     if route.get("gateway") or route["dev"] != interface:
         return [f"{KEY}: {address} is not in a network of {interface}. Name a free address of that network."]

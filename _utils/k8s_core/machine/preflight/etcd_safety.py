@@ -198,7 +198,7 @@ def _by_source(etcd: Component) -> dict[str, list[str]]:
     """Group the other controllers by the source address of the route to them, where that is not the declared address."""
     neighbours: dict[str, list[str]] = {}
     for minion, address in etcd["neighbours"].items():
-        with suppress(run.Failed):  # other checks report a missing route or address
+        with suppress(run.ProgramError):  # other checks report a missing route or address
             source = link.route(address).get("prefsrc", etcd["address"])
             if source != etcd["address"] and link.interface_of(etcd["address"]):
                 neighbours.setdefault(source, []).append(minion)

@@ -37,7 +37,7 @@ def misread(component: Component, directory: str) -> list[str]:
         handle.write(text)
     try:
         output = run.program(["systemd-analyze", "verify", "--man=no", path]).stderr
-    except run.Failed as exc:  # no such program, or a timeout: systemd says the same in its journal
+    except run.ProgramError as exc:  # no such program, or a timeout: systemd says the same in its journal
         log_ignored(exc)
         return []
     finally:

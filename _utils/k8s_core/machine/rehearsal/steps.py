@@ -20,7 +20,7 @@ from k8s_core.machine.probe import gate, storage
 from k8s_core.machine.rehearsal import baseline, exercises, outside, release, sandbox, stamps, verdict
 from k8s_core.machine.rehearsal.exercises import ExerciseFailed
 from k8s_core.machine.rehearsal.questions import Inquiry, Live
-from k8s_core.machine.rehearsal.verdict import Passed
+from k8s_core.machine.rehearsal.verdict import Rehearsed
 from k8s_core.model.checks import impact
 from k8s_core.model.config import schema
 from k8s_core.model.config.derive import election
@@ -57,7 +57,7 @@ class LostLease(ExerciseFailed):
         super().__init__(component, "exited because it could not renew its leader lease")
 
 
-def alone(component: Component) -> Passed:
+def alone(component: Component) -> Rehearsed:
     """Rehearse one component; see ``perform``."""
     passed = perform(stamps.with_neighbours(component), [component["name"]])
     for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
@@ -65,7 +65,7 @@ def alone(component: Component) -> Passed:
     return passed
 
 
-def perform(components: Components, names: list[str], preview: bool = False) -> Passed:
+def perform(components: Components, names: list[str], preview: bool = False) -> Rehearsed:
     """
     Prepare the declared generations of ``names``, and rehearse them together with the live ones of the controller's other
     components.
@@ -158,7 +158,7 @@ def _etcd_servers(api: Component, generation: str) -> set[str]:
     return identity.places(disk.flags(api["home"], link=f"generations/{generation}"), "etcd-servers")
 
 
-def on_snapshot(components: Components, path: str, inspect: Callable[[Access], None], names: list[str]) -> Passed:
+def on_snapshot(components: Components, path: str, inspect: Callable[[Access], None], names: list[str]) -> Rehearsed:
     """
     Rehearse before a restore, as ``perform`` does, but on the snapshot at ``path``, which is not modified.
 
@@ -222,7 +222,7 @@ def _rehearse(
     inspect: Callable[[Access], None] | None = None,
     quiet: bool = False,
     inquiry: Inquiry | None = None,
-) -> tuple[Passed, str | None]:
+) -> tuple[Rehearsed, str | None]:
     """Rehearse on the data that ``copy`` puts into the sandbox's directory, and clean up. Also returns the path of the data."""
     job = components[names[0]]["job"]
     tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else functools.partial(progress.tell, job)

@@ -16,7 +16,7 @@ class _Workloads(TypedDict, total=False):
     workloads: impact.ImpactReport  # if they were checked
 
 
-class Passed(_Workloads):
+class Rehearsed(_Workloads):
     seconds: float
     said: str  # for the operator
     warnings: list[str]
@@ -43,7 +43,7 @@ def can_harm(components: Components, names: list[str]) -> bool:
     return any(name != "etcd" and not difference.only_reconnects(components[name]) for name in names)
 
 
-def judge(api: Component, names: list[str], result: Passed, declared: impact.Answers, live: impact.Answers) -> Passed:
+def judge(api: Component, names: list[str], result: Rehearsed, declared: impact.Answers, live: impact.Answers) -> Rehearsed:
     """Add the report on the workloads to a result. Raises Harmful for a loss that the operator has not accepted."""
     tell = functools.partial(progress.tell, api["job"], ", ".join(names), "rehearsal")
     report, late = impact.compare(declared, live), impact.late(declared, live)

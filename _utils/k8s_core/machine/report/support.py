@@ -56,7 +56,7 @@ def _with_journals(report: Collected, units: Sequence[str], secrets: Sequence[st
         try:
             if text := run.output(run.program(command, timeout_s=JOURNAL_S)):
                 journals[unit] = text
-        except run.Failed as exc:
+        except run.ProgramError as exc:
             report["missing"].append(masking.redact(f"the journal of {unit}: {exc.reason}", secrets))
     for unit, text in journals.items():  # cut afterwards: half a secret is not recognised
         report["journals"][unit] = _tail(masking.redact(text, secrets), JOURNALS_BYTES // len(journals))

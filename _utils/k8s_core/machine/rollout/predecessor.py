@@ -143,7 +143,7 @@ def _drain(component: Component, record: AdoptionRecord) -> None:
     """
     address, (_, port) = record["flags"].get("bind-address", ""), live.address(component, record["flags"])
     match = "" if address in net.WILDCARDS else f"{'ip6' if ':' in address else 'ip'} daddr {address}"
-    with suppress(run.Failed):  # no nftables
+    with suppress(run.ProgramError):  # no nftables
         run.output(run.program(["nft", "--file", "-"], stdin=REFUSE.replace("PORT", str(port)).replace("ADDRESS", match)))
         waiting.pause(DRAIN_S)
 

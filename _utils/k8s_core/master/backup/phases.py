@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
+from k8s_core.master.actions import phases as nodes
 from k8s_core.master.backup import identity
 from k8s_core.master.backup.steps import BackUpFirst, ProveBackup, RefreshBackupKeys, RemindOfIdentity
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Run, Step, phase
-from k8s_core.master.nodes import phases as nodes
 
 KEYS = "Update the keys of scheduled backups"
 

@@ -99,7 +99,7 @@ def _verified(row: Download, cosign: str) -> str:
         signer = [f"--certificate-identity={SIGNER}", f"--certificate-oidc-issuer={ISSUER}"]
         try:
             run.output(run.program([cosign, "verify-blob", *signature, *signer, path], env=os.environ, timeout_s=TIMEOUT_S))
-        except run.Failed as exc:
+        except run.ProgramError as exc:
             raise FormulaError(
                 f"{row['source']}: cosign does not verify it: {exc.reason}. Nothing was pinned. This needs cosign 2 or 3, and "
                 f"access to sigstore's public log; if you have both, do not trust the file. {UNVERIFIED}"

@@ -15,11 +15,12 @@ from k8s_core.master.diagnosis import schedule
 from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys, remote
-from k8s_core.master.nodes import endpoint, inventory, pod_network, traffic
+from k8s_core.master.nodes import endpoint, inventory, pod_network
 from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import status, store, summary
+from k8s_core.master.roll import traffic
 from k8s_core.master.rotations import exposure
 from k8s_core.master.state import task_log
 from k8s_core.model.adoption.leftovers import COMPONENT

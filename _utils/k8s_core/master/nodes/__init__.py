@@ -1,1 +1,1 @@
-"""This package holds the inventory of all machines with a kubelet, and the roll that changes them batch by batch."""
+"""What the master knows of nodes: the inventory, their preflight, their certificates and their findings."""

@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from k8s_core.master.engine.step import Run
-from k8s_core.master.nodes import credentials, preflight, unreached
+from k8s_core.master.nodes import preflight, unreached
+from k8s_core.master.nodes.inventory import outdated_credentials
 from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
 from k8s_core.model.checks import upgrade
@@ -185,7 +186,7 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
         elif node.target or is_running_unregistered:
             yield Finding(Cause.NODE_MISSING)
         return
-    is_outdated = not is_running and node.has_files and bool(node.notes["server"]) and bool(credentials.outdated(run, node))
+    is_outdated = not is_running and node.has_files and bool(node.notes["server"]) and bool(outdated_credentials(run, node))
     # The master does not learn of updates to a manual node that it cannot survey.
     is_outdated = is_outdated and (node.kind is not NodeKind.MANUAL or bool(machine))
     checks = of_checks(node)

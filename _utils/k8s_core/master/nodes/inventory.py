@@ -128,6 +128,18 @@ def confirm(run: Run, node: Node, server: str, credentials: dict[str, str]) -> N
             save(run, node)
 
 
+def outdated_credentials(run: Run, node: Node) -> set[str]:
+    """Return the credentials that differ from those which a node last confirmed."""
+    pki, confirmed = run.config["pki"], node.notes["credentials"]
+    planned = {name for name in node_schema.CREDENTIALS if f"{shares.share(pki, node.id)}/{name}" in run.planned_paths}
+    return planned | {name for name, digest in shares.credentials(pki, node.id).items() if confirmed.get(name) != digest}
+
+
+def installed(run: Run) -> list[Node]:
+    """Return the nodes to which the master can bring credentials."""
+    return [node for node in run.nodes if node.has_files and node.machine and node.machine["installed"]]
+
+
 def server(run: Run, node: Node) -> str:
     """Return the URL at which a node is to reach the API."""
     return node.target.question["server"] if node.target else workers.server(run.config, node.id)

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import LateFailure, Run, Step, warning
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import credentials, inventory, jobs, roll
-from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.master.nodes import inventory, jobs
+from k8s_core.master.nodes.wording import FORBIDDEN, by_reason, some
 from k8s_core.master.pki import workers as shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
@@ -34,12 +34,12 @@ def steps(run: Run, waits_for_authorities: bool = False) -> Iterator[Step]:
     """
     due = [
         node
-        for node in credentials.installed(run)
+        for node in inventory.installed(run)
         if node.name not in run.unrenewed and (node.api or run.nodes.listing_error) and _is_outdated(run, node)
-        if not waits_for_authorities or credentials.outdated(run, node).isdisjoint(node_schema.AUTHORITIES)
+        if not waits_for_authorities or inventory.outdated_credentials(run, node).isdisjoint(node_schema.AUTHORITIES)
     ]
     if not (run.test or run.request.overrule_test) and (
-        forbidden := {node.name: roll.FORBIDDEN for node in due if node.machine and node.machine["test"]}
+        forbidden := {node.name: FORBIDDEN for node in due if node.machine and node.machine["test"]}
     ):
         run.unrenewed |= forbidden
         yield warning(TITLE, *by_reason(forbidden))
@@ -58,7 +58,7 @@ def steps(run: Run, waits_for_authorities: bool = False) -> Iterator[Step]:
 
 
 def _is_outdated(run: Run, node: Node) -> bool:
-    return not credentials.outdated(run, node).isdisjoint(node_schema.PAIR)
+    return not inventory.outdated_credentials(run, node).isdisjoint(node_schema.PAIR)
 
 
 def _is_reached(node: Node) -> bool:

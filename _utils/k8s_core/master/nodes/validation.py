@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs, pinning
-from k8s_core.master.nodes.action import NodeTask
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model.config import masking, node_schema
 from k8s_core.model.config.derive import election, workers
@@ -23,7 +22,7 @@ TITLE = "Check the files of the nodes"
 LIMIT_S = 300
 
 
-def steps(run: Run, tasks: Iterable[NodeTask], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
+def steps(run: Run, nodes: Iterable[Node], is_preview: bool, ending: str = "No kubelet was changed.") -> Iterator[Step]:
     """
     Yield the step that validates the new files on one node of each combination of pool, runtime and cgroup version.
 
@@ -32,7 +31,7 @@ def steps(run: Run, tasks: Iterable[NodeTask], is_preview: bool, ending: str = "
     """
     members: dict[object, Node] = {}
     distrusted = pinning.errors(run)
-    for node in sorted((task.node for task in tasks if not task.was_down), key=lambda node: not node.works):
+    for node in sorted((node for node in nodes if not node.is_down_by_itself), key=lambda node: not node.works):
         target, machine = node.target, node.machine
         if target and machine and not target.is_reached(machine) and not machine["downloads"] and node.name not in distrusted:
             kind = node.pool, machine["runtime"]["managed"], target.runtime_version(machine), machine["cgroup_v1"]

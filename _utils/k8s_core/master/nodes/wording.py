@@ -10,6 +10,7 @@ from k8s_core.model.runs.request import Workflow
 from k8s_core.model.util import messages
 
 MAX_NAMES = 10
+FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
 
 
 def some(names: Iterable[str], at_most: int = MAX_NAMES) -> str:

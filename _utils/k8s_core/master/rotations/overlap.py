@@ -7,6 +7,7 @@ Each stage is a change on the master, followed by a rollout.
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from k8s_core.master.actions.credentials import CheckCredentials
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.backup.steps import BackUpFirst
 from k8s_core.master.controllers.phases import HEALTH
@@ -16,7 +17,6 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Phase, Run, Step, When, answer, phase, refusal
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import unreached
-from k8s_core.master.nodes.credentials import CheckCredentials
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import rotation
 from k8s_core.master.pki.foreign import AUTHORITIES

@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from k8s_core.master.actions import phases as nodes
 from k8s_core.master.adoption import upkeep
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.backup.objects import ExtractObjects
@@ -14,7 +15,6 @@ from k8s_core.master.diagnosis.status import ShowStatus
 from k8s_core.master.diagnosis.support import WriteArchive
 from k8s_core.master.engine.step import Phases, When
 from k8s_core.master.nodes import manual
-from k8s_core.master.nodes import phases as nodes
 from k8s_core.master.preflight import pending, refusals
 from k8s_core.master.workflows import deploy, operations, rotations
 from k8s_core.model.runs.request import Workflow

@@ -1,5 +1,8 @@
 """This module lists the phases of a deploy, which rolls out the pillar, and of the rollouts of the deployed configuration."""
 
+from k8s_core.master.actions import phases as nodes
+from k8s_core.master.actions import rescue
+from k8s_core.master.addons import dns, manifests
 from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.controllers import departure, fallback, pinning, recording
@@ -7,8 +10,6 @@ from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers.certificates import KeepCertificates
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine.step import When, set_fallback
-from k8s_core.master.nodes import dns, manifests, rescue
-from k8s_core.master.nodes import phases as nodes
 from k8s_core.master.preflight import approval, awaited_restore, former_keys, refusals, strangers
 
 RENEW_CONTROLLERS = (fallback.renew_controllers, leftovers.renew)

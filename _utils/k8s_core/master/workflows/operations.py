@@ -1,5 +1,6 @@
 """This module lists the phases of a restore, a repair, an adoption and a reboot, and those that abandon an operation."""
 
+from k8s_core.master.actions import rebooting
 from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.adoption.steps import AwaitFinish
 from k8s_core.master.backup import restoration
@@ -9,7 +10,6 @@ from k8s_core.master.diagnosis import repair
 from k8s_core.master.diagnosis.status import Diagnose
 from k8s_core.master.engine import abandonment
 from k8s_core.master.engine.step import When
-from k8s_core.master.nodes import rebooting
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.preflight import pending
 from k8s_core.master.workflows.deploy import BRING_NODES_ALONG, ROLLOUT

@@ -86,10 +86,11 @@ def suspicious(
     found: Mapping[str, NodeAilments],
     witnesses: Mapping[str, Collection[str]],
     excused: Mapping[str, Collection[str]],
+    total: int,
     can_revert: bool,
 ) -> Iterator[tuple[str, Ailment]]:
     """
-    Yield each node and pod that speaks against the change. ``witnesses`` has each changed node with the pods that worked on it.
+    Yield each node and pod that speaks against the change. Of ``total`` changed nodes, ``witnesses`` has the former pods.
 
     One such pod is enough if a rollback can test the suspicion. Otherwise, pods count only together, as a single one may have any
     fault of its own. The ``excused`` pods failed before the change.
@@ -103,7 +104,7 @@ def suspicious(
     lost = collections.Counter(pod["owner"] for name, pod in relevant if pod["key"] in witnesses[name])
     stuck = collections.Counter(pod["owner"] for _, pod in relevant if pod["is_stuck"] and pod["works_elsewhere"])
     for name, pod in relevant:
-        is_witness = pod["key"] in witnesses[name] and (can_revert or lost[pod["owner"]] >= min(len(witnesses), 2))
+        is_witness = pod["key"] in witnesses[name] and (can_revert or lost[pod["owner"]] >= min(total, 2))
         is_one_of_many = found[name]["is_widespread"] and not pod["is_starting"]
         if is_witness or is_one_of_many or (pod["is_stuck"] and stuck[pod["owner"]] >= MIN_STUCK):
             yield name, pod

@@ -182,6 +182,11 @@ class Node:
         return bool(self.api) and (self.is_broken or not self.reports or node_health.DISK in self.failures)
 
     @property
+    def is_down_by_itself(self) -> bool:
+        """Tell whether the node is down, and no change that it has yet to pass its gate with can be the cause."""
+        return self.is_down and not any(map(self.is_on_trial, self.unverified))
+
+    @property
     def serves(self) -> bool:
         """Tell whether the pods that the node already has can do their work."""
         return bool(self.api) and not self.is_uninitialized and node_health.impact(self.failures) < Impact.CUT_OFF

@@ -3,7 +3,8 @@
 import pytest
 
 from k8s_core.master.engine.step import Step
-from k8s_core.master.nodes import conditions, wording
+from k8s_core.master.nodes import wording
+from k8s_core.master.roll import conditions
 from k8s_core.model.runs.result import Outcome
 from tests.support.clock import Clock
 

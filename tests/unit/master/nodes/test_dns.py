@@ -2,8 +2,8 @@
 
 import pytest
 
+from k8s_core.master.addons import dns
 from k8s_core.master.engine.step import LateFailure
-from k8s_core.master.nodes import dns
 from k8s_core.model.nodes import dns_objects
 from k8s_core.model.nodes.dns_change import BUDGET, DEPLOYMENT
 from k8s_core.model.runs.result import Outcome

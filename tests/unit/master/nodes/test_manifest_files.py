@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.master.nodes import manifests
+from k8s_core.master.addons import manifests
 from k8s_core.model.config import masking
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.runs.result import Outcome

@@ -12,8 +12,8 @@ import pytest
 from k8s_core.errors import FormulaError
 from k8s_core.machine.operations import boot, reboot
 from k8s_core.machine.report import health
+from k8s_core.master.actions import reboot as steps
 from k8s_core.master.engine import operations
-from k8s_core.master.nodes import reboot as steps
 from k8s_core.model.controllers.causes import Cause, failed
 from k8s_core.model.runs.request import RebootArguments
 from k8s_core.model.runs.result import Outcome

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.master.nodes.wave import PassGate
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll.wave import PassGate
 from k8s_core.model.config import node_schema
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome

@@ -2,9 +2,9 @@
 
 import pytest
 
+from k8s_core.master.actions import phases as nodes
+from k8s_core.master.addons import dns, manifests
 from k8s_core.master.engine.step import When
-from k8s_core.master.nodes import dns, manifests
-from k8s_core.master.nodes import phases as nodes
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.runs.request import Workflow
 

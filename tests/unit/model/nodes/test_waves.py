@@ -249,5 +249,5 @@ SUSPICIONS = {  # the pods, the keys of those that worked before the change, whe
 @pytest.mark.parametrize(("pods", "worked", "can_revert", "expected"), SUSPICIONS.values(), ids=SUSPICIONS)
 def test_failing_pods_count_against_a_change_only_if_they_point_at_it(pods, worked, can_revert, expected):
     found = hindsight.ailments(Census(map(node, NAMES), (), (), pods, NOW), CHANGED)
-    suspicious = hindsight.suspicious(found, dict.fromkeys(CHANGED, worked), dict.fromkeys(CHANGED, ()), can_revert)
+    suspicious = hindsight.suspicious(found, dict.fromkeys(CHANGED, worked), dict.fromkeys(CHANGED, ()), len(CHANGED), can_revert)
     assert sorted({name for name, _ in suspicious}) == expected

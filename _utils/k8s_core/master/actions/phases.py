@@ -3,35 +3,21 @@
 from collections.abc import Collection, Iterator
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.actions import cni, credentials, gaps, registration, removal, rollback, update
+from k8s_core.master.actions import work as node_work
+from k8s_core.master.actions.work import NodeWork
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Bookkeeping, Phase, Run, Step, phase, refusal, warning
-from k8s_core.master.nodes import (
-    aside,
-    cni,
-    credentials,
-    drain,
-    endpoint,
-    gaps,
-    inventory,
-    pod_network,
-    registration,
-    removal,
-    renewal,
-    roll,
-    rollback,
-    update,
-    validation,
-)
-from k8s_core.master.nodes import recheck as rechecks
-from k8s_core.master.nodes import work as node_work
+from k8s_core.master.nodes import aside, endpoint, inventory, pod_network, renewal, validation
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
-from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import by_reason, override
-from k8s_core.master.nodes.work import NodeWork
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll import drain, roll
+from k8s_core.master.roll import recheck as rechecks
+from k8s_core.master.roll.roll import Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import node_schema
@@ -99,7 +85,7 @@ def preflight(run: Run) -> Iterator[Step]:
     if errors := [*work.errors, *_departure(run, plan.membership.leaving).screen(run).errors]:
         yield roll.refuse(run, [*dict.fromkeys(errors)], f"{ending} {override(run, 'nodes')}")
     elif not run.test:
-        yield from validation.steps(run, work.tasks, True, ending)
+        yield from validation.steps(run, [task.node for task in work.tasks], True, ending)
 
 
 def _have_leaving_controllers(run: Run) -> bool:
@@ -215,7 +201,7 @@ def prepare_machines(run: Run) -> Iterator[Step]:
 @phase(validation.TITLE)
 def check_files(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
-    yield from validation.steps(run, work.tasks, run.test)
+    yield from validation.steps(run, [task.node for task in work.tasks], run.test)
     yield from (*_name_lost_settings(work), *_name_replaced_edits(run, work))
 
 

@@ -11,12 +11,13 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from k8s_core.master.engine.step import Report, Run, Step, refusal, warning
-from k8s_core.master.nodes import aside, conditions, drain, gate, jobs, lookback, progress, recheck
-from k8s_core.master.nodes.action import Action, Members, NodeTask
-from k8s_core.master.nodes.course import Course, Limits
-from k8s_core.master.nodes.lookback import LookBack
-from k8s_core.master.nodes.wave import Wave
-from k8s_core.master.nodes.wording import by_reason, ignores, leave_out, override, some
+from k8s_core.master.nodes import aside, jobs
+from k8s_core.master.nodes.wording import FORBIDDEN, by_reason, ignores, leave_out, override, some
+from k8s_core.master.roll import conditions, drain, gate, lookback, progress, recheck
+from k8s_core.master.roll.action import Action, Members, NodeTask
+from k8s_core.master.roll.course import Course, Limits
+from k8s_core.master.roll.lookback import LookBack
+from k8s_core.master.roll.wave import Wave
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.waves import Forecast
@@ -26,7 +27,6 @@ from k8s_core.model.runs.result import Result
 from k8s_core.model.util import grouping
 
 PREFLIGHT = "Run the preflight of the nodes"
-FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
 Errors = list[tuple[str, str]]  # node and reason
 
 

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
-from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.nodes.roll import Roll
 from k8s_core.master.nodes.wording import some
+from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
+from k8s_core.master.roll.roll import Roll
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.result import Outcome, Result

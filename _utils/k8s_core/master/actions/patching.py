@@ -3,13 +3,14 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from k8s_core.master.actions.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, RebootProgress, Settle
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, inventory, jobs, recheck
-from k8s_core.master.nodes.action import Action, Batch, Members
-from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, RebootProgress, Settle
+from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
+from k8s_core.master.roll import drain, recheck
+from k8s_core.master.roll.action import Action, Batch, Members
 from k8s_core.master.state import node_notes
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.runs.result import Result

@@ -4,15 +4,17 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from k8s_core.master.actions import patching
+from k8s_core.master.actions import reboot as steps
+from k8s_core.master.actions.reboot import Finish, RebootProgress, Recover, Settle, StartComponents
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Phase, Run, Step, phase, question, refusal, warning
-from k8s_core.master.nodes import aside, drain, gate, inventory, patching, roll
-from k8s_core.master.nodes import progress as wave_progress
-from k8s_core.master.nodes import reboot as steps
-from k8s_core.master.nodes.action import NodeTask
-from k8s_core.master.nodes.reboot import Finish, RebootProgress, Recover, Settle, StartComponents
+from k8s_core.master.nodes import aside, inventory
 from k8s_core.master.nodes.wording import some
+from k8s_core.master.roll import drain, gate, roll
+from k8s_core.master.roll import progress as wave_progress
+from k8s_core.master.roll.action import NodeTask
 from k8s_core.model.config.types import Config
 from k8s_core.model.nodes import node_health, node_reports, trial
 from k8s_core.model.nodes.inventory import Node

@@ -11,9 +11,10 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.minions.remote import Replies
-from k8s_core.master.nodes import drain, jobs
-from k8s_core.master.nodes.action import Members
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import leave_out, some, subject
+from k8s_core.master.roll import drain
+from k8s_core.master.roll.action import Members
 from k8s_core.model.nodes.node_reports import BootStatus
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Data, Operation, OperationKind, RebootSelection

@@ -9,10 +9,11 @@ from typing import Literal
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, gate, jobs, progress
-from k8s_core.master.nodes.action import Action, NodeTask
-from k8s_core.master.nodes.trials import Turn
+from k8s_core.master.nodes import aside, jobs
 from k8s_core.master.nodes.wording import ignores
+from k8s_core.master.roll import gate, progress
+from k8s_core.master.roll.action import Action, NodeTask
+from k8s_core.master.roll.trials import Turn
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.sections import Override
 from k8s_core.model.nodes import node_health, outlook

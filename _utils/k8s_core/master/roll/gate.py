@@ -4,36 +4,30 @@ This module is the gate of a node: it observes the node before a change, and aft
 The first observation is the baseline, which the node's trial stores.
 """
 
-import collections
-import math
 import time
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Protocol
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.engine.step import Run, Step, Stopped
+from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, jobs, traffic
-from k8s_core.master.nodes.action import Action
-from k8s_core.master.nodes.trials import Turn
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import ignores, override, some
+from k8s_core.master.roll import drain, traffic
 from k8s_core.model.config.node_schema import KUBELET
-from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import node_gate, node_health
 from k8s_core.model.nodes.blame import GateVerdict
-from k8s_core.model.nodes.drain import WorkloadKey
+from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, SERVICES, Impact, has_passed
 from k8s_core.model.nodes.node_reports import Vitals
-from k8s_core.model.runs.result import SEE_WARNING, Result
+from k8s_core.model.nodes.trial import Trial
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
 
 TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
 MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
-OPERATOR_S = 60  # how long a Kubernetes operator gets to create the replacement of a drained pod
 GONE = "its Node was deleted during this run."
 CHUNK = 10  # the number of nodes whose pods fit into one response
 
@@ -122,40 +116,46 @@ def _witnesses(run: Run, names: Collection[str]) -> list[Node]:
     return [node for node in witnesses if node.minion not in run.transport.silent]
 
 
-class Baselines(NamedTuple):
-    """Holds the result of the first observation."""
+class OnTrial(Protocol):
+    """Is a node with the trial by which the gate judges it."""
 
-    turns: dict[str, Turn]
-    errors: dict[str, str]  # of the nodes that do not respond
-    unchecked: list[tuple[str, str]]  # node, and what the gate will not check there
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def node(self) -> Node: ...
+
+    @property
+    def trial(self) -> Trial: ...
 
 
-def take_baselines(run: Run, action: Action, members: Sequence[Node]) -> Baselines:
-    """Observe the nodes that are about to get a change, and store their trials. Raises FormulaError."""
+def before_change(run: Run, members: Sequence[Node], has_test_pod: bool) -> dict[str, Observation | Failed]:
+    """Observe the nodes that are about to get a change. One that is silent or has no Node fails. Raises FormulaError."""
     reports = vitals(run, members)
     silent = {name: reports.pop(name)["checks"].get(KUBELET, "") for name in [*reports] if not reports[name]["boot_id"]}
-    result = Baselines({}, silent if action.affects_pods else {}, [])
-    testing = [name for name in reports if action.has_test_pod and node_health.impact(reports[name]["checks"]) < Impact.DOWN]
+    testing = [name for name in reports if has_test_pod and node_health.impact(reports[name]["checks"]) < Impact.DOWN]
     observations = observe(run, reports, testing, TEST_POD_S, {}, sends=True)
     unheard = [name for name, own in observations.items() if own["test_pod"] and not has_passed(own["checks"], POD_TRAFFIC)]
     if unheard and len(traffic.candidates(run, reports)) > traffic.WITNESSES:  # the fault may be that of the first witnesses
         observations = observe(run, reports, testing, TEST_POD_S, {}, sends=True)
-    result.errors.update((name, GONE) for name in reports if name not in observations and not action.removes)
     for name, observation in observations.items() if requires_test_pod(run) else ():
         if observation["skip_cause"] == "refused":  # since the preflight
             raise FormulaError(f"{name} was not changed, as {_without_test_pod(run, observation['skipped'][NEW_POD])}")
-    for name, observation in observations.items():
-        node, baseline = run.nodes[name], node_gate.baseline(observation)
-        # A removal has no gate, but the wait for its workloads counts the pods.
-        baseline["pods"] = baseline["pods"] if action.judges_workloads else {}
-        turn = result.turns[name] = Turn.observed(run, node, action.name, action.change(node), observation, baseline)
-        gaps = node_gate.unchecked(turn.trial["baseline"], observation) if action.has_test_pod else ()
-        result.unchecked.extend((name, text) for text in gaps)
-    return result
+    return {node.name: observations.get(node.name) or Failed(silent.get(node.name, GONE)) for node in members}
 
 
-def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = True) -> dict[str, GateVerdict]:
-    """Wait until the nodes work as before, and return the verdict on each."""
+def wait(
+    run: Run,
+    turns: Sequence[OnTrial],
+    timeout_s: float,
+    may_stop: bool = True,
+    is_blocked: Callable[[str], bool] = lambda name: False,
+) -> dict[str, GateVerdict]:
+    """
+    Wait until the nodes work as before, and return the verdict on each.
+
+    If only pods are missing on a node, ``is_blocked`` is asked whether waiting for them is in vain.
+    """
     pending, verdicts = [*turns], {turn.name: GateVerdict() for turn in turns}
     ignored = {turn.name for turn in turns if ignores(run, "node-gate", turn.node)}
     deadline, is_due = Deadline(timeout_s), waiting.every(drain.REPEAT_S)
@@ -167,6 +167,7 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
             for turn in pending
             for verdict in [verdicts[turn.name]]
             if (not (deadline.is_over() or turn.name in ignored or verdict.killed) if verdict.losses else verdict.skips == 1)
+            if not (verdict.losses.keys() == {node_gate.PODS} and is_blocked(turn.name))
         ]
         if any(not verdicts[turn.name].losses or verdicts[turn.name].losses.keys() - {*OF_TRAFFIC} for turn in pending):
             patience.restart()
@@ -188,7 +189,7 @@ def wait(run: Run, turns: Sequence[Turn], timeout_s: float, may_stop: bool = Tru
     return verdicts
 
 
-def watch(run: Run, turns: Sequence[Turn], verdicts: dict[str, GateVerdict], began: float, timeout_s: float) -> None:
+def watch(run: Run, turns: Sequence[OnTrial], verdicts: dict[str, GateVerdict], began: float, timeout_s: float) -> None:
     """Check the nodes that have passed a second time, after the probes of their pods have had time to notice a failure."""
     turns = [turn for turn in turns if not (verdicts[turn.name].losses or ignores(run, "node-gate", turn.node))]
     periods = [
@@ -203,7 +204,7 @@ def watch(run: Run, turns: Sequence[Turn], verdicts: dict[str, GateVerdict], beg
         verdicts |= wait(run, turns, timeout_s, may_stop=False)
 
 
-def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict], timeout_s: float) -> None:
+def _judge(run: Run, turns: Sequence[OnTrial], verdicts: Mapping[str, GateVerdict], timeout_s: float) -> None:
     """Observe the nodes once, compare each with its baseline, and update ``verdicts``."""
     baselines, reports = {turn.name: turn.trial["baseline"] for turn in turns}, vitals(run, [turn.node for turn in turns])
     testing = [
@@ -244,78 +245,8 @@ def _judge(run: Run, turns: Sequence[Turn], verdicts: Mapping[str, GateVerdict],
             run.warnings.append(f"{turn.name}: the containers of {some(names)} were restarted.")
 
 
-def forget_killed(turns: Mapping[str, Turn], verdicts: Mapping[str, GateVerdict]) -> None:
+def forget_killed(turns: Mapping[str, OnTrial], verdicts: Mapping[str, GateVerdict]) -> None:
     """Take the pods that can never return out of the baselines, once their loss has been acted on."""
     for name, verdict in verdicts.items():
         for key in verdict.killed:
             turns[name].trial["baseline"]["pods"].pop(key, None)
-
-
-def _taken(baseline: Baseline) -> collections.Counter[str]:
-    """Count the ready pods that a drain takes, by workload. If the baseline has dropped a workload's pods, it may be all."""
-    counts = collections.Counter(pod["workload"] for pod in baseline["pods"].values())
-    return collections.Counter({key: counts[key] or own["ready"] for key, own in baseline["workloads"].items()})
-
-
-@dataclass(frozen=True)
-class AwaitWorkloads(Step):
-    """Waits until the workloads that had pods on drained nodes are as ready as before."""
-
-    turns: Sequence[Turn]
-    is_required: bool = True  # False: it waits only briefly, and warns
-    part, changes_machines = "drain", True
-
-    @property
-    def concerns(self) -> str:
-        return some(turn.name for turn in self.turns)
-
-    def execute(self, run: Run) -> Result:
-        timeout_s = min(run.config["worker"]["drain_timeout_s"], math.inf if self.is_required else TEST_POD_S)
-        turns = [turn for turn in self.turns if not ignores(run, "node-gate", turn.node)]
-        # The gate checks a DaemonSet's pod on this node, and its pods on other nodes say nothing about this node.
-        workloads = {key: own for turn in turns for key, own in turn.trial["baseline"]["workloads"].items()}
-        before = {key: own for key, own in workloads.items() if WorkloadKey.parse(key).kind != "DaemonSet"}
-        if not before:
-            return Result("Nothing to wait for.")
-        taken = sum((_taken(turn.trial["baseline"]) for turn in turns), collections.Counter[str]())
-        early, short, awaited = Deadline(min(OPERATOR_S, timeout_s / 2)), dict[str, str](), len(before)
-
-        def owners() -> list[Turn]:
-            return [turn for turn in turns if short.keys() & turn.trial["baseline"]["workloads"].keys()]
-
-        def shortfalls() -> list[str]:
-            present = jobs.ask(run, remote.api.readiness([*before]))
-            short.clear()
-            short.update(node_gate.shortfalls(before, present, not early.is_over()))
-            # If even the pods that were not moved have failed, the fault is the workload's, and there is nothing left to spare.
-            for key in [
-                key for key in short if early.is_over() and not present[key]["ready"] and taken[key] < before[key]["ready"]
-            ]:
-                run.warnings.append(f"{short.pop(key)}, also on the nodes that were not drained. The roll goes on.")
-                del before[key]
-            return [f"{some(turn.name for turn in owners())}: {line}." for line in short.values()]
-
-        def advice() -> str:
-            reasons = []
-            with suppress(FormulaError):  # the reason is gone once the node takes pods again
-                reasons = [f"{reason}." for reason in jobs.ask(run, remote.api.unscheduled([*before])).values()]
-            return "\n".join([
-                *reasons,
-                f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node "
-                f"is drained. Fix that, and run this again. {override(run, 'node-gate', [turn.name for turn in owners()])}",
-                "  Next: kubectl get pods --all-namespaces -o wide",
-            ])  # fmt: skip
-
-        try:
-            drain.wait_until(run, shortfalls, Deadline(timeout_s), advice)
-        except FormulaError as exc:
-            if self.is_required or not short or isinstance(exc, Stopped):
-                raise
-            names = [turn.name for turn in owners()]
-            text = f"{some(names)}: since its {turns[0].action}, {some(short.values())}. Fix that, and run this again."
-            pending = f"has not brought the workloads of {some(names)} back"
-            return Result(SEE_WARNING, warnings=[f"{text} {override(run, 'node-gate', names)}"], pending=pending)
-        finally:
-            for turn in (turn for turn in owners() if turn.is_open):
-                turn.record(run, some(short.values()))
-        return Result(SEE_WARNING if len(before) < awaited else "They are as ready as before.")

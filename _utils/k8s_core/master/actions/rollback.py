@@ -2,11 +2,12 @@
 
 from collections.abc import Iterable, Mapping
 
+from k8s_core.master.actions import update
 from k8s_core.master.engine.step import Run
-from k8s_core.master.nodes import changes, update
-from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes import changes
 from k8s_core.master.nodes.wording import some
+from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
+from k8s_core.master.roll.roll import Roll
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.runs.result import Result

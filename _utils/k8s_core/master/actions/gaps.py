@@ -2,9 +2,11 @@
 
 from collections.abc import Collection, Iterator
 
+from k8s_core.master.actions import update
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
-from k8s_core.master.nodes import findings, roll, update
+from k8s_core.master.nodes import findings
 from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.master.roll import roll
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.nodes import node_health

@@ -4,11 +4,12 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Bookkeeping, Report, Run, Step
-from k8s_core.master.nodes import drain, gate, judgement
-from k8s_core.master.nodes.action import Action
-from k8s_core.master.nodes.course import Course
-from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.master.roll import drain, gate, judgement
+from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.course import Course
+from k8s_core.master.roll.settling import AwaitWorkloads
+from k8s_core.master.roll.trials import Turn
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import grouping
@@ -67,7 +68,7 @@ def release(
         yield drain.uncordon(names)
     if emptied := [turn for turn in turns if turn.trial["is_drained"] or (turn.name in drained and not turn.is_open)]:
         title = f"Wait for the workloads of {some(turn.name for turn in emptied)}"
-        yield gate.AwaitWorkloads(title, emptied, is_required, on_failure=on_failure)
+        yield AwaitWorkloads(title, emptied, is_required, on_failure=on_failure)
     if turns:
         yield Bookkeeping("Record the end of the trial", close, about="nodes")
 

@@ -10,12 +10,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.actions import registration
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, phase, refusal, warning
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, jobs, registration
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import override, some
+from k8s_core.master.roll import drain
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind

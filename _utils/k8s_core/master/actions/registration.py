@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, drain, gate, jobs
+from k8s_core.master.nodes import aside, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll import drain, gate
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import node_gate, node_health, node_reports, traffic

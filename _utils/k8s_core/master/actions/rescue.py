@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator
 
+from k8s_core.master.actions import credentials, update, work
+from k8s_core.master.actions.update import KubeletUpdate
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, refusal, warning
-from k8s_core.master.nodes import changes, credentials, update, work
-from k8s_core.master.nodes.update import KubeletUpdate
+from k8s_core.master.nodes import changes
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.model.nodes.inventory import NodeKind
 from k8s_core.model.runs.request import command

@@ -4,13 +4,15 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from k8s_core.master.actions import registration
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, jobs, registration
-from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import ignores, override, some
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll import drain
+from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
+from k8s_core.master.roll.roll import Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import node_reports

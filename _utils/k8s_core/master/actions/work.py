@@ -3,15 +3,16 @@
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
+from k8s_core.master.actions import marking, removal, update
+from k8s_core.master.actions.update import KubeletUpdate
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, changes, inventory, jobs, marking, pinning, pod_network, proxy, removal, update
-from k8s_core.master.nodes.action import NodeTask
+from k8s_core.master.nodes import aside, changes, inventory, jobs, pinning, pod_network, proxy
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.inventory import SurveyNodes
-from k8s_core.master.nodes.roll import Errors, Roll
-from k8s_core.master.nodes.update import KubeletUpdate
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
+from k8s_core.master.roll.action import NodeTask
+from k8s_core.master.roll.roll import Errors, Roll
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
 from k8s_core.model.runs.result import Outcome, Result

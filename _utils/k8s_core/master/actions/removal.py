@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from k8s_core.master.controllers import departure
 from k8s_core.master.engine.step import Report, Run, Step, warning
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, handback, inventory, jobs
-from k8s_core.master.nodes.action import Action, Members, NodeTask
-from k8s_core.master.nodes.roll import Errors, Roll
+from k8s_core.master.nodes import handback, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import eviction
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll import drain
+from k8s_core.master.roll.action import Action, Members, NodeTask
+from k8s_core.master.roll.roll import Errors, Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR

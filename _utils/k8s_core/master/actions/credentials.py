@@ -9,13 +9,14 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.actions import registration
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import endpoint, inventory, jobs, registration
-from k8s_core.master.nodes.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes import endpoint, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
+from k8s_core.master.roll.roll import Roll
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.displacement import Limits
@@ -83,18 +84,6 @@ class Reconnection(CredentialUpdate):
         return () if run.test else registration.admit([task.node for task in batch if not task.node.api], is_required=False)
 
 
-def outdated(run: Run, node: Node) -> set[str]:
-    """Return the credentials that differ from those which a node last confirmed."""
-    pki, confirmed = run.config["pki"], node.notes["credentials"]
-    planned = {name for name in node_schema.CREDENTIALS if f"{shares.share(pki, node.id)}/{name}" in run.planned_paths}
-    return planned | {name for name, digest in shares.credentials(pki, node.id).items() if confirmed.get(name) != digest}
-
-
-def installed(run: Run) -> list[Node]:
-    """Return the nodes to which the master can bring credentials."""
-    return [node for node in run.nodes if node.has_files and node.machine and node.machine["installed"]]
-
-
 class Due(NamedTuple):
     """Holds one roll for each way in which nodes get new credentials with a restart."""
 
@@ -111,9 +100,9 @@ def due(run: Run, is_deploy: bool) -> Due:
     request, is_listed = run.request, not run.nodes.listing_error
     is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
     reconnections, restarts, servers = [], [], {}
-    for node in installed(run):
+    for node in inventory.installed(run):
         assert node.machine
-        is_missing, names = is_listed and not node.api, outdated(run, node)
+        is_missing, names = is_listed and not node.api, inventory.outdated_credentials(run, node)
         registers = is_missing and (is_deploy or request.workflow is Workflow.RESTORE) and not node.is_broken
         if is_missing and (node.kind is NodeKind.LEAVING or (is_deploy and node.target)):
             continue
@@ -182,10 +171,16 @@ class CheckCredentials(Step):
             # A resumed rotation may be what starts the API again.
             return Result("Not known.", warnings=[f"The Nodes cannot be listed yet, and are checked later: {error}"])
         members = [
-            node for node in installed(run) if node.reports and (not node.is_broken or CredentialUpdate.name in node.unverified)
+            node
+            for node in inventory.installed(run)
+            if node.reports and (not node.is_broken or CredentialUpdate.name in node.unverified)
         ]
         if self.is_final:
-            errors = [(node.name, "It has not confirmed its new credentials.") for node in members if outdated(run, node)]
+            errors = [
+                (node.name, "It has not confirmed its new credentials.")
+                for node in members
+                if inventory.outdated_credentials(run, node)
+            ]
         else:
             tasks = [NodeTask(node) for node in members]
             errors = Roll(_restart(run, tasks), tasks, must_finish=True).screen(run).all

@@ -23,8 +23,7 @@ class NodeTask:
     was_down: bool = field(init=False)  # it did not work when the task was made, so its failure holds up no other node
 
     def __post_init__(self) -> None:
-        is_suspect = any(map(self.node.is_on_trial, self.node.unverified))
-        object.__setattr__(self, "was_down", self.node.is_down and not is_suspect)
+        object.__setattr__(self, "was_down", self.node.is_down_by_itself)
 
     @property
     def name(self) -> str:

@@ -6,14 +6,17 @@ from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Bookkeeping, Run, Step
-from k8s_core.master.nodes import drain, gate, recheck
-from k8s_core.master.nodes.action import Batch, Members, NodeTask, outcome
-from k8s_core.master.nodes.course import CONTROLLERS, Course
-from k8s_core.master.nodes.judgement import Judgement
-from k8s_core.master.nodes.lookback import LookBack
-from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import by_reason, ignores, some, subject
+from k8s_core.master.roll import drain, gate, recheck
+from k8s_core.master.roll.action import Batch, Members, NodeTask, outcome
+from k8s_core.master.roll.course import CONTROLLERS, Course
+from k8s_core.master.roll.judgement import Judgement
+from k8s_core.master.roll.lookback import LookBack
+from k8s_core.master.roll.settling import AwaitWorkloads
+from k8s_core.master.roll.trials import Turn
+from k8s_core.model.nodes import node_gate
 from k8s_core.model.nodes.blame import Culprit
+from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.node_health import POD_TRAFFIC
 from k8s_core.model.nodes.waves import Forecast
 from k8s_core.model.runs.result import Outcome, Result
@@ -105,7 +108,7 @@ class Wave:
         """Yield the steps that remove a node, once its workloads run elsewhere."""
         turns = [self.turns.pop(task.name) for task in self.members.tasks if task.name in self.turns]
         if turns and not self.alone:
-            yield gate.AwaitWorkloads(f"Wait for the workloads of {some(turn.name for turn in turns)}", turns)
+            yield AwaitWorkloads(f"Wait for the workloads of {some(turn.name for turn in turns)}", turns)
         yield from self.course.action.disturb(run, self.members)
 
     def is_watched(self, turn: Turn) -> bool:
@@ -133,7 +136,7 @@ class RecordBaseline(Step):
     def execute(self, run: Run) -> Result:
         wave, course = self.wave, self.wave.course
         nodes = [task.node for task in wave.members.tasks if task.is_in_service and task.node.api]
-        wave.turns, errors, unchecked = gate.take_baselines(run, course.action, nodes)
+        wave.turns, errors, unchecked = take_baselines(run, course.action, nodes)
         wave.members.tasks = [replace(task) for task in wave.members.tasks]  # a node may have gone down since the survey
         course.tasks |= {task.name: task for task in wave.members.tasks}
         wave.members.drop(errors)
@@ -210,3 +213,18 @@ class PassGate(Step):
         if watched := [*filter(wave.is_watched, passed)]:
             course.passed.append(watched)
         return replace(result, message=judgement.halt(run, lost=wave.members.failures), outcome=Outcome.FAILED)
+
+
+def take_baselines(run, action, members):  # type: ignore
+    turns, errors, unchecked = {}, {}, []
+    for name, observation in gate.before_change(run, members, action.has_test_pod).items():
+        if isinstance(observation, Failed):
+            if not action.removes if observation.reason == gate.GONE else action.affects_pods:
+                errors[name] = observation.reason
+            continue
+        node, baseline = run.nodes[name], node_gate.baseline(observation)
+        baseline["pods"] = baseline["pods"] if action.judges_workloads else {}
+        turn = turns[name] = Turn.observed(run, node, action.name, action.change(node), observation, baseline)
+        gaps = node_gate.unchecked(turn.trial["baseline"], observation) if action.has_test_pod else ()
+        unchecked.extend((name, text) for text in gaps)
+    return turns, errors, unchecked

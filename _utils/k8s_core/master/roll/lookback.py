@@ -3,24 +3,22 @@
 import math
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
-from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, gate, jobs, traffic
-from k8s_core.master.nodes.action import NodeTask
-from k8s_core.master.nodes.course import Course
-from k8s_core.master.nodes.judgement import Judgement
-from k8s_core.master.nodes.trials import Turn
 from k8s_core.master.nodes.wording import ignores, some
+from k8s_core.master.roll import drain, gate
+from k8s_core.master.roll.action import NodeTask
+from k8s_core.master.roll.course import Course
+from k8s_core.master.roll.doubts import Doubt, find
+from k8s_core.master.roll.judgement import Judgement
+from k8s_core.master.roll.trials import Turn
 from k8s_core.model.config.node_schema import KUBELET
-from k8s_core.model.nodes import hindsight, node_gate, node_health
+from k8s_core.model.nodes import node_gate
 from k8s_core.model.nodes.blame import Culprit, GateVerdict
 from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.hindsight import Ailment
-from k8s_core.model.nodes.node_health import CHECKS, PRESSURE, Impact
-from k8s_core.model.nodes.node_reports import Vitals
+from k8s_core.model.nodes.node_health import PRESSURE
 from k8s_core.model.nodes.outlook import Outlook
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.result import Outcome, Result
@@ -28,15 +26,6 @@ from k8s_core.model.runs.result import Outcome, Result
 TITLE = "Look back at the changed nodes"
 URGENT_S = 15  # in which systemd restarts a kubelet that has exited
 MEMORY_S = 2 * 86400  # for which a resumed roll still looks back at the nodes of the interrupted run
-
-
-@dataclass
-class Doubt:
-    """Holds what seems to have got worse on a node."""
-
-    checks: list[str] = field(default_factory=list)
-    pods: list[Ailment] = field(default_factory=list)
-    exits: dict[str, int] = field(default_factory=dict)  # by unit, how often systemd has had to restart it since the gate
 
 
 def inherited(run: Run, course: Course) -> list[Turn]:
@@ -64,49 +53,12 @@ def doubts(run: Run, course: Course, outlook: Outlook) -> dict[str, Doubt]:
     turns = {name: turn for name, turn in course.changed.items() if _is_watched(run, turn)}
     asked = [turn for wave in (course.passed[:1] + course.passed[-1:] if course.queue else course.passed) for turn in wave]
     members = [*{turn.name: turn.node for turn in asked if turn.name in turns}.values()]
-    reports = gate.vitals(run, members, sends=True) if members else {}
-    reports = {name: report for name, report in reports.items() if report["boot_id"]}
-    _add_traffic(run, reports)
-    result = {name: Doubt(_lost_checks(turn, reports.get(name))) for name, turn in turns.items()}
-    if 2 * sum(PRESSURE in doubt.checks for doubt in result.values()) < len(turns):  # some node of many is always short of memory
-        for doubt in result.values():
-            doubt.checks = [check for check in doubt.checks if check != PRESSURE]
-    exits = {name: counts for name, report in reports.items() if (counts := _new_exits(turns[name], report))}
-    for name, counts in exits.items():
-        result[name].exits = counts if sum(counts.values()) > 1 or 2 * len(exits) >= len(reports) else {}
-    witnesses = {name: turn.trial["baseline"]["pods"] for name, turn in turns.items()}
-    excused = {name: turn.trial["excused"] for name, turn in turns.items()}
-    ailments = {name: own for name, own in outlook["ailments"].items() if name in turns}
-    for name, pod in hindsight.suspicious(ailments, witnesses, excused, course.action.can_revert):
-        result[name].pods.append(pod)
-    return {name: doubt for name, doubt in result.items() if doubt != Doubt()}
-
-
-def _add_traffic(run: Run, reports: Mapping[str, Vitals]) -> None:
-    """Add to the reports what the running pods fail to do. That is only a doubt, which the gate's test pod settles."""
-    trips = {name: report.get("traffic") or [] for name, report in reports.items()}
-    if any(trip["error"] for own in trips.values() for trip in own):
-        with suppress(FormulaError):
-            results = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, remote.api.restricted()))
-            for name, report in reports.items():
-                report["checks"] |= results.get(name, {})
-
-
-def _new_exits(turn: Turn, report: Vitals) -> dict[str, int]:
-    """Return by unit how often it has exited since the node's gate."""
-    counts = {unit: report["exits"].get(unit, 0) - turn.trial["exits"].get(unit, 0) for unit in node_health.UNITS}
-    return {unit: count for unit, count in counts.items() if count > 0}
+    return find(run, turns, members, len(turns), outlook["ailments"], course.action.can_revert)
 
 
 def _is_watched(run: Run, turn: Turn) -> bool:
     node = turn.node
     return bool(node.api) and node.cordon != "operator" and not node.is_skipped and not ignores(run, "node-gate", node)
-
-
-def _lost_checks(turn: Turn, report: Vitals | None) -> list[str]:
-    assert turn.node.api
-    errors = node_health.failures(node_health.of_object(turn.node.api) | (report["checks"] if report else {}))
-    return [check for check in errors if check in turn.trial["baseline"]["checks"] and CHECKS[check].impact > Impact.RISK]
 
 
 @dataclass(frozen=True)

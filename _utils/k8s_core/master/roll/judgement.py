@@ -6,11 +6,13 @@ from dataclasses import dataclass, field, replace
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import drain, gate, jobs
-from k8s_core.master.nodes.action import Batch, NodeTask, outcome
-from k8s_core.master.nodes.course import Course
-from k8s_core.master.nodes.trials import Turn
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import by_reason, leave_out, override
+from k8s_core.master.roll import drain, gate
+from k8s_core.master.roll.action import Batch, NodeTask, outcome
+from k8s_core.master.roll.course import Course
+from k8s_core.master.roll.settling import AwaitWorkloads
+from k8s_core.master.roll.trials import Turn
 from k8s_core.model.controllers.causes import Finding
 from k8s_core.model.formats import shell
 from k8s_core.model.nodes import blame, node_gate, trial
@@ -62,7 +64,7 @@ class Judgement:
                 turn.trial["is_drained"] = True
             with suppress(FormulaError):  # the gate still has to decide
                 drain.uncordon([task.name]).execute(run)
-            if not obstacle and task is not draining[-1] and not gate.AwaitWorkloads("", awaited).attempt(run).passed:
+            if not obstacle and task is not draining[-1] and not AwaitWorkloads("", awaited).attempt(run).passed:
                 obstacle = f"that needs a drain, and the workloads of {task.name} are not ready again"
 
     def _drain(self, run: Run, task: NodeTask) -> tuple[list[Turn], str]:

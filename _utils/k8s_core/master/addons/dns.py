@@ -8,10 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.actions import removal
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, Stopped, phase, refusal, warning
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import jobs, removal
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import override
 from k8s_core.model.config.derive import coredns
 from k8s_core.model.config.derive.coredns import KEY

@@ -5,16 +5,17 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.actions import registration
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.controllers.steps import known_pins
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight, registration
-from k8s_core.master.nodes.action import CONTAINERS_KILLED, Action, Batch, Members, NodeTask, outcome
+from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
 from k8s_core.master.nodes.wording import by_reason, ignores, some
 from k8s_core.master.pki import material
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, Batch, Members, NodeTask, outcome
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import pins

@@ -1,0 +1,1 @@
+"""What a deploy puts into the cluster: CoreDNS and files of manifests."""

@@ -1,0 +1,1 @@
+"""The roll: the one loop that takes nodes through an action, wave by wave."""
