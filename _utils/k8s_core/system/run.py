@@ -185,7 +185,7 @@ class Companion:
 def _start(
     prefix: list[str], command: Command, env: Mapping[str, str] | None, account: Credentials | None, **options: Any
 ) -> subprocess.Popen[bytes]:
-    """Start a program. Raises ProgramError if that fails, or if it is to run as root and another account could have replaced it."""
+    """Start a program. Raises ProgramError if that fails, or if it runs as root and another account could have replaced it."""
     environment = {"PATH": os.environ.get("PATH", PATH), **(env or {})}
     is_root = (account.user if account else os.geteuid()) == ROOT.user
     path = shutil.which(os.fsdecode(command[0]), path=environment["PATH"]) if is_root else None

@@ -132,7 +132,7 @@ def facts(component: Component, path: str) -> dict[str, Any]:
 
 
 def restore(component: Component, path: str, flags: dict[str, str], account: run.Credentials) -> None:
-    """Verify a snapshot and restore it as ``account``, with ``flags`` of etcdutl ("" for a switch). Raises system.run.ProgramError."""
+    """Verify and restore a snapshot as ``account``, with etcdutl ``flags`` ("" for a switch). Raises system.run.ProgramError."""
     arguments = [f"--{flag}={value}" if value else f"--{flag}" for flag, value in flags.items()]
     with _lent(path, account) as place:
         _of_all_data([etcdutl(component), "snapshot", "restore", DRAFT, *arguments], place, account)
