@@ -16,13 +16,13 @@ from k8s_core.master.nodes.wording import ignores, override, some
 from k8s_core.master.roll import drain, traffic
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import node_gate, node_health
-from k8s_core.model.nodes.blame import GateVerdict
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Baseline, Observation
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, SERVICES, Impact, has_passed
 from k8s_core.model.nodes.node_reports import Vitals
 from k8s_core.model.nodes.trial import Trial
+from k8s_core.model.nodes.verdict import GateVerdict
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
 

@@ -16,11 +16,12 @@ from k8s_core.master.roll.trials import Turn
 from k8s_core.model.controllers.causes import Finding
 from k8s_core.model.formats import shell
 from k8s_core.model.nodes import blame, node_gate, trial
-from k8s_core.model.nodes.blame import Culprit, GateVerdict
+from k8s_core.model.nodes.blame import Culprit
 from k8s_core.model.nodes.hindsight import NodeAilments
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import ADDRESS, CHECKS, DISK, FORWARDING, OF_TRAFFIC
 from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.nodes.verdict import GateVerdict
 from k8s_core.model.runs.request import command
 
 JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u flanneld -u containerd'"

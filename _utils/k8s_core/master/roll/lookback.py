@@ -15,11 +15,12 @@ from k8s_core.master.roll.judgement import Judgement
 from k8s_core.master.roll.trials import Turn
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import node_gate
-from k8s_core.model.nodes.blame import Culprit, GateVerdict
+from k8s_core.model.nodes.blame import Culprit
 from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.hindsight import Ailment
 from k8s_core.model.nodes.node_health import PRESSURE
 from k8s_core.model.nodes.outlook import Outlook
+from k8s_core.model.nodes.verdict import GateVerdict
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.result import Outcome, Result
 
