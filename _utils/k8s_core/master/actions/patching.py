@@ -3,7 +3,8 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from k8s_core.master.actions.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, RebootProgress, Settle
+from k8s_core.master.actions.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, Settle
+from k8s_core.master.actions.reboot_progress import RebootProgress
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote

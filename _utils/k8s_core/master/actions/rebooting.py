@@ -4,9 +4,9 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from k8s_core.master.actions import patching
-from k8s_core.master.actions import reboot as steps
-from k8s_core.master.actions.reboot import Finish, RebootProgress, Recover, Settle, StartComponents
+from k8s_core.master.actions import patching, reboot_progress
+from k8s_core.master.actions.reboot import Finish, Recover, Settle, StartComponents
+from k8s_core.master.actions.reboot_progress import RebootProgress
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Phase, Run, Step, phase, question, refusal, warning
@@ -74,7 +74,7 @@ def reboot(run: Run) -> Iterator[Step]:
 
     Resume the earlier reboot if it has the same selection, however old it is. Otherwise start over.
     """
-    earlier, request, selection = run.kept(RebootProgress), run.request, steps.selection(run.request)
+    earlier, request, selection = run.kept(RebootProgress), run.request, reboot_progress.selection(run.request)
     controllers, selected = run.config["controllers"], _named(run) or _machines(run.config)
     leaders = [minion for minion, status in run.cluster.controllers.items() if status.get("member", {}).get("leads")]
     order, again = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders)), []
@@ -144,7 +144,7 @@ def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: li
 def _repetition(run: Run, members: Iterable[Node]) -> str:
     """Return the command that reboots the nodes that were set aside; "" if the reboot is unfinished, as it would discard that."""
     minions = [node.minion for node in members if node.name in run.set_aside]
-    return f"{steps.resume_command(run.request, minions)} confirm=True" if run.is_complete else ""
+    return f"{reboot_progress.resume_command(run.request, minions)} confirm=True" if run.is_complete else ""
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,9 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from k8s_core.errors import suppress
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
+from k8s_core.master.nodes import inventory
 from k8s_core.master.nodes.wording import by_reason, leave_out, some
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.runs.request import Workflow
@@ -34,6 +36,23 @@ def add(run: Run, reasons: Mapping[str, str]) -> None:
     run.set_aside |= new
     for line in () if run.request.is_preview else by_reason(new):
         run.say(f"Set aside {line.splitlines()[0]}")
+
+
+def remember(run: Run, node: Node, action: str, reason: str) -> None:
+    """Note that a node lacks the change of an action, so that the status reports it."""
+    node.notes["aside"][action] = {"reason": reason, "command": ""}
+    _save(run, node)
+
+
+def forget(run: Run, node: Node, action: str) -> None:
+    """Note that a node no longer lacks the change of an action."""
+    if node.notes["aside"].pop(action, None):
+        _save(run, node)
+
+
+def _save(run: Run, node: Node) -> None:
+    with suppress(OSError):  # a full disk must not prevent a repair
+        inventory.save(run, node)
 
 
 def add_unprepared(run: Run, reasons: Mapping[str, str]) -> None:

@@ -19,6 +19,7 @@ def empty() -> Notes:
         "digest": "",
         "trial": None,
         "rollback": {"change": "", "error": "", "has_killed": False},
+        "aside": {},
     }
 
 
@@ -28,10 +29,11 @@ def exist(record_dir: str) -> bool:
 
 
 def load(record_dir: str, name: str) -> Notes:
-    stored = files.load(_path(record_dir, name))
+    """Read a node's notes. A key that an earlier release did not write gets its default."""
+    stored = {**empty(), **files.load(_path(record_dir, name))}
     if "trials" in stored:  # as release 1.2 wrote them
         with suppress(AttributeError, KeyError, TypeError):
-            stored |= {"digest": "", "trial": trial.migrated(stored.pop("trials"))}
+            stored |= {"trial": trial.migrated(stored.pop("trials"))}
     return cast(Notes, stored) if node_reports.has_type(stored, Notes) else empty()
 
 

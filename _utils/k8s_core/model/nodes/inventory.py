@@ -36,6 +36,13 @@ class RollbackNote(TypedDict):
     has_killed: bool  # the change has killed running pods
 
 
+class AsideNote(TypedDict):
+    """Records that a node was set aside, and so lacks all or a part of a change."""
+
+    reason: str
+    command: str  # brings it the rest
+
+
 class Notes(TypedDict):
     """Holds what the master remembers of a node between runs."""
 
@@ -44,6 +51,7 @@ class Notes(TypedDict):
     digest: str  # of the files that the node last reported to run with; "" if that is not known
     trial: Trial | None
     rollback: RollbackNote
+    aside: dict[str, AsideNote]  # by the name of the action
 
 
 @dataclass(frozen=True)
