@@ -14,6 +14,7 @@ from k8s_core.machine.cluster import (
     eviction,
     migration,
     nodes,
+    planning,
     policies,
     probes,
     review,
@@ -77,7 +78,7 @@ network_installers = offer_with(_running, nodes.network_installers)
 stranded_claims = offer_with(_running, nodes.stranded)
 
 # Drains and waves
-outlook = offer_with(_running, workloads.outlook)
+outlook = offer_with(_running, planning.outlook)
 evict = offer_with(_running, eviction.evict)
 unreleased = offer_with(_running, nodes.unreleased)
 readiness = offer_with(_running, workloads.readiness)

@@ -79,7 +79,7 @@ def order(pools, batch_size):
     limit = 1 if batch_size == "1" else sum(map(len, pools.values())) // 10
     shared = {"rank": 0, "wave_limit": limit, "pool_limit": limit, "drain": "yes", "ignored": []}
     candidates = [{"name": name, "pool": pool, **shared} for pool in pools for name in pools[pool]]
-    return {"candidates": candidates, "unproven": [*pools], "unfit": [], "leaving": [], "returning": []}
+    return {"candidates": candidates, "unproven": [*pools], "unfit": [], "leaving": [], "returning": [], "reads_pods": True}
 
 
 def plan(objects, wanted):

@@ -506,14 +506,14 @@ class Nodes:
     def _raw(self, name, node):
         return objects.node(name, node["labels"], node["taints"], is_ready=node["ready"], cordon=node["cordon"])
 
-    def outlook(self, _, order, changed, is_brief):
+    def outlook(self, _, order, changed, asked):
         """Plan with the real code. The workload ``web`` has so many more pods elsewhere that it limits no wave."""
         nodes = self.listed(_)
         pods = [*(pod for name in nodes for pod in self._pods(name)), *objects.replicas("web", [""] * 4 * len(nodes))]
         census = Census([self._raw(*item) for item in nodes.items()], self.cluster.budgets, (), pods, self.cluster.now())
         for name, site in census.sites.items():
             site.node = nodes[name]
-        return outlook.of_census(census, order, changed, is_brief)
+        return outlook.of_census(census, order, changed, asked)
 
     def readiness(self, _, owners):
         ready = REPLICAS - (self.cluster.now() < self.cluster.replaced_at)

@@ -11,23 +11,12 @@ from k8s_core.model.checks.pods import dependents
 from k8s_core.model.config.types import Instance
 from k8s_core.model.controllers.status import DependentPods
 from k8s_core.model.nodes import displacement, drain, node_gate
-from k8s_core.model.nodes.census import Census
 from k8s_core.model.nodes.node_gate import WorkloadReadiness
-from k8s_core.model.nodes.outlook import Outlook, of_census
-from k8s_core.model.nodes.waves import WaveOrder
 from k8s_core.model.util import clock, messages, net
 
 SANDBOX_FAILED = "FailedCreatePodSandBox"
 SANDBOX_S = 10  # for which a pod may lack its sandbox: the first attempt often fails while a node boots
 MAX_LOOKUPS = 5  # of pods with such events, for each node
-
-
-def outlook(api: Instance, order: WaveOrder, changed: Collection[str], is_brief: bool) -> Outlook:
-    """Read the whole cluster, and return what a roll has to know before its next wave. The pods would not fit into a response."""
-    with Client(api, TRIES) as client:
-        nodes, budgets, volumes = map(client.items, (NODES, "/apis/policy/v1/poddisruptionbudgets", "/api/v1/persistentvolumes"))
-        pods = client.items("/api/v1/pods", "status.phase!=Succeeded,status.phase!=Failed")
-        return of_census(Census(nodes, budgets, volumes, pods, time.time()), order, changed, is_brief)
 
 
 def readiness(api: Instance, keys: Collection[str]) -> dict[str, WorkloadReadiness]:

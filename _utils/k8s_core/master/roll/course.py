@@ -79,7 +79,7 @@ class Course:
         order, changed = self._order(run, limits or self.limits), [*dict.fromkeys([*self.changed, *also])]
         if changed or any(task.node.api and (task.drains or task.is_in_service) for task in self.queue.values()):
             try:
-                result = jobs.ask(run, remote.api.outlook(order, changed, self.is_announced))
+                result = jobs.ask(run, remote.api.outlook(order, changed, None))
             except FormulaError as exc:
                 if not run.request.is_preview:
                     raise
@@ -115,6 +115,7 @@ class Course:
             "unfit": [node.name for node in run.nodes if node.api and _is_unfit(node)],
             "leaving": [name for name in self.tasks if self.action.removes and name not in self.aside],
             "returning": returning,
+            "reads_pods": True,
         }
 
     def _candidate(self, run: Run, task: NodeTask, limits: Limits) -> Candidate:

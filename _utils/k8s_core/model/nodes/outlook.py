@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import TypedDict
 
-from k8s_core.model.nodes import hindsight, waves
+from k8s_core.model.nodes import hindsight, node_health, waves
 from k8s_core.model.nodes.census import Census
 from k8s_core.model.nodes.hindsight import NodeAilments
 from k8s_core.model.nodes.node_reports import NodeObject
@@ -14,12 +14,27 @@ class Outlook(TypedDict):
     """Holds the Nodes, the waves that are left, and the pods that fail on the nodes that were changed."""
 
     nodes: dict[str, NodeObject]
+    gone: list[str]  # the candidates, changed nodes and nodes that were asked for that have no Node
     forecast: Forecast
     ailments: dict[str, NodeAilments]
 
 
-def of_census(census: Census, order: WaveOrder, changed: Collection[str], is_brief: bool = False) -> Outlook:
-    """Return the outlook for a roll. A brief one has only the blockers that block, as the others were announced."""
-    nodes, forecast = {name: site.node for name, site in census.sites.items()}, waves.plan(census, order)
-    forecast["blockers"] = [blocker for blocker in forecast["blockers"] if blocker["blocks"] or not is_brief]
-    return {"nodes": nodes, "forecast": forecast, "ailments": hindsight.ailments(census, changed)}
+def of_census(census: Census, order: WaveOrder, changed: Collection[str], asked: Collection[str] | None = None) -> Outlook:
+    """
+    Return the outlook for a roll. If ``asked`` is None, it has all Nodes, waves and blockers.
+
+    Otherwise its size does not grow with the cluster. It then has the next wave, the blockers that block, and the Nodes that
+    are candidates, are asked for, are cordoned or fail a check.
+    """
+    nodes = {name: site.node for name, site in census.sites.items()}
+    wanted = {*(candidate["name"] for candidate in order["candidates"]), *(asked or ())}
+    return {
+        "nodes": {name: node for name, node in nodes.items() if asked is None or name in wanted or _is_notable(node)},
+        "gone": sorted({*wanted, *changed} - nodes.keys()),
+        "forecast": waves.plan(census, order, only_next=asked is not None),
+        "ailments": hindsight.ailments(census, changed),
+    }
+
+
+def _is_notable(node: NodeObject) -> bool:
+    return bool(node["cordon"] or node_health.failures(node_health.of_object(node)))

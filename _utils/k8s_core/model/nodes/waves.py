@@ -3,14 +3,14 @@
 import collections
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Literal, TypedDict
+from typing import Any, Literal, TypedDict
 
 from k8s_core.model.nodes import blockers, node_health, node_reports
 from k8s_core.model.nodes.blockers import Blocker, Group, Toll
-from k8s_core.model.nodes.census import Census, Replicas, Site
-from k8s_core.model.nodes.drain import Floor
+from k8s_core.model.nodes.census import Census, Site
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.seating import Rooms, Seating
+from k8s_core.model.util import grouping
 
 LATE = 100  # is added to the rank of the nodes whose drain may have to wait, so that they hold up no other
 MAX_MISSES = 200  # nodes of a pool that are tried in vain for one wave; the limit keeps the time for all waves linear
@@ -22,7 +22,7 @@ class Candidate(TypedDict):
 
     name: str
     pool: str
-    rank: int  # lower ranks go first, and a wave has one rank. Rank 0 is never postponed
+    rank: int  # lower ranks go first, and a wave has one rank. Rank 0 is never postponed, nor is one from LATE on
     wave_limit: int  # the most nodes in its wave
     pool_limit: int  # and the most of its pool
     drain: Literal["no", "maybe", "yes"]  # with "maybe", that is decided only once the wave has begun
@@ -37,6 +37,7 @@ class WaveOrder(TypedDict):
     unfit: list[str]  # nodes that can take no pods, although their Nodes do not show it
     leaving: list[str]  # nodes that are being removed
     returning: list[str]  # nodes that take pods by the time of the first drain, although their Nodes say otherwise
+    reads_pods: bool  # False if the change cannot hurt pods. Only a plan of all waves then lists them
 
 
 class Forecast(TypedDict):
@@ -45,94 +46,139 @@ class Forecast(TypedDict):
     waves: list[list[str]]  # a node that is blocked is in none
     blockers: list[Blocker]
     proves: bool  # the next wave is a canary whose pods are as telling as any in its pool
-    floors: dict[str, Floor]  # by workload, where one node of the next wave has too many
+    late: list[str]  # the examined candidates that are blocked, or whose drain may have to wait
+    placeless: dict[str, list[str]]  # by node of the next wave, the workloads whose pods will have no place
+    floors: dict[str, Any]
 
 
-def plan(census: Census, order: WaveOrder) -> Forecast:
-    """Return the waves of a roll."""
-    unfit, leaving = {*order["unfit"]}, {*order["leaving"]}
-    usable = {name for name, site in census.sites.items() if _works(site) and not site.node["cordon"] and name not in unfit}
-    rooms, tolls = Rooms(census, (usable | {*order["returning"]}) - leaving), dict[str, Toll]()
-    ranks: dict[int, list[Candidate]] = collections.defaultdict(list)
-    for candidate in order["candidates"]:
-        site, rank = census.sites.get(candidate["name"]), candidate["rank"]
-        if site and candidate["drain"] != "no" and node_reports.can_drain(site.node):
-            toll = tolls[site.name] = blockers.toll(site, rooms, candidate["ignored"], leaving)
-            is_blocked = any(blocker["blocks"] for blocker in toll.blockers)
-            if is_blocked and candidate["drain"] == "yes":
-                continue
-            rank += LATE if rank and (is_blocked or toll.is_slow) else 0
-        ranks[rank].append(candidate)
-    waves, proofs = list[list[Candidate]](), dict[str, bool]()
-    unproven, best = {*order["unproven"]}, _best_scores(census, [own for rank in ranks if rank < LATE for own in ranks[rank]])
-    for rank in sorted(ranks):
-        # Of equal nodes, one whose drain nobody feels makes the better canary.
-        untried = [candidate for candidate in ranks[rank] if candidate["pool"] in unproven]
-        for canary in _canaries(
-            census, sorted(untried, key=lambda own: own["name"] in tolls and bool(tolls[own["name"]].blockers))
-        ):
-            waves.append([canary])
-            ranks[rank].remove(canary)
-            proofs[canary["name"]] = _score(census, canary) >= best.get(canary["pool"], 0)
-            unproven -= {canary["pool"]} if proofs[canary["name"]] else set()
-        waves += _waves(ranks[rank], census.sites, tolls, rooms, begins_now=not waves)
-    positions = {candidate["name"]: position for position, candidate in enumerate(order["candidates"])}
-    names = [sorted((candidate["name"] for candidate in wave), key=positions.__getitem__) for wave in waves]
-    first = next(iter(names), [])
+def plan(census: Census, order: WaveOrder, only_next: bool = False) -> Forecast:
+    """Return the waves of a roll. With ``only_next``, no more candidates are examined than the next wave needs."""
+    planner = _Planner(census, order)
+    waves = [*itertools.islice(planner.waves(), 1 if only_next else None)]
+    first = waves[0] if waves else []
+    names = [candidate["name"] for candidate in order["candidates"]]
+    found = [blocker for name in names if name in planner.tolls for blocker in planner.tolls[name].blockers]
+    if only_next:
+        found = [own for own in found if own["blocks"] and (own["node"] in planner.blocked or own["node"] in first)]
     return {
-        "waves": names,
-        "blockers": [blocker for toll in tolls.values() for blocker in toll.blockers],
-        "proves": any(proofs.get(name) for name in first),
-        "floors": dict(floor for name in first if name in tolls for floor in _floors(tolls[name])),
+        "waves": waves,
+        "blockers": found,
+        "proves": not planner.proofs.isdisjoint(first),
+        "late": [name for name in names if name in planner.late],
+        "placeless": {},
+        "floors": {},
     }
+
+
+class _Planner:
+    """Forms one wave after another. It examines the drain of a node only when that node is considered for a wave."""
+
+    def __init__(self, census: Census, order: WaveOrder) -> None:
+        self.tolls: dict[str, Toll] = {}
+        self.blocked: set[str] = set()  # in no wave
+        self.late: set[str] = set()  # blocked or postponed
+        self.proofs: set[str] = set()  # the canaries that are as telling as any node of their pool
+        self._census, self._candidates = census, order["candidates"]
+        self._unproven, self._leaving = {*order["unproven"]}, {*order["leaving"]}
+        usable = {name for name, site in census.sites.items() if _works(site) and not site.node["cordon"]}
+        self._rooms = Rooms(census, (usable - {*order["unfit"]} | {*order["returning"]}) - self._leaving)
+
+    def waves(self) -> Iterator[list[str]]:
+        """Yield the names in each wave, in the order of the candidates."""
+        positions = {candidate["name"]: position for position, candidate in enumerate(self._candidates)}
+        ranks, is_first = {candidate["rank"] for candidate in self._candidates}, True
+        for rank in sorted(ranks | {rank + LATE for rank in ranks if 0 < rank < LATE}):
+            # Once the lower ranks are planned, it is known which of their nodes were postponed.
+            waiting = [own for own in self._candidates if own["rank"] == rank or self._was_postponed(own, rank)]
+            for wave in self._of_rank(rank, waiting, is_first):
+                is_first = False
+                yield sorted((candidate["name"] for candidate in wave), key=positions.__getitem__)
+
+    def _was_postponed(self, candidate: Candidate, rank: int) -> bool:
+        return candidate["rank"] + LATE == rank and self._rank(candidate) == rank
+
+    def _rank(self, candidate: Candidate) -> int | None:
+        """Return the rank in which a candidate has its turn; None if it is blocked."""
+        name, rank = candidate["name"], candidate["rank"]
+        if name not in self.tolls:
+            self._examine(candidate)
+        if name in self.blocked:
+            return None
+        return rank + LATE if name in self.late and 0 < rank < LATE else rank
+
+    def _examine(self, candidate: Candidate) -> None:
+        site = self._census.sites.get(candidate["name"])
+        if not site or candidate["drain"] == "no" or not node_reports.can_drain(site.node):
+            return
+        toll = self.tolls[site.name] = blockers.toll(site, self._rooms, candidate["ignored"], self._leaving)
+        is_blocked = any(blocker["blocks"] for blocker in toll.blockers)
+        if is_blocked or toll.is_slow:
+            self.late.add(site.name)
+        if is_blocked and candidate["drain"] == "yes":
+            self.blocked.add(site.name)
+
+    def _of_rank(self, rank: int, candidates: Sequence[Candidate], is_first: bool) -> Iterator[list[Candidate]]:
+        """Yield the waves of one rank. The canaries go first, each alone."""
+        taken: set[str] = set()
+        pools = grouping.by_key((candidate["pool"], candidate) for candidate in candidates)
+        for pool in pools:
+            if pool in self._unproven and (canary := self._canary(rank, pools[pool])):
+                taken.add(canary["name"])
+                if self._is_telling(canary):
+                    self.proofs.add(canary["name"])
+                    self._unproven.remove(pool)
+                yield [canary]
+        queues = {pool: collections.deque(own for own in pools[pool] if own["name"] not in taken) for pool in pools}
+        for first in candidates:
+            queue = queues[first["pool"]]
+            if not queue or queue[0] is not first or self._rank(queue.popleft()) != rank:
+                continue
+            wave = _Wave(self._census.sites, self.tolls, self._rooms, is_first and not taken)
+            wave.add(first)
+            for queue in sorted(filter(None, queues.values()), key=lambda queue: -len(queue) / queue[0]["pool_limit"]):
+                self._fill(wave, queue, rank)
+            taken.update(candidate["name"] for candidate in wave.members)
+            yield wave.members
+
+    def _fill(self, wave: "_Wave", queue: collections.deque[Candidate], rank: int) -> None:
+        """Move to a wave as many nodes of one pool as it can take."""
+        misses: list[Candidate] = []
+        while queue and len(misses) < MAX_MISSES and wave.has_place(queue[0]):
+            candidate = queue.popleft()
+            if self._rank(candidate) == rank and not wave.add(candidate):
+                misses.append(candidate)
+        queue.extendleft(reversed(misses))
+
+    def _canary(self, rank: int, candidates: Sequence[Candidate]) -> Candidate | None:
+        """Return the node with the best score. Of equal nodes, one whose drain nobody feels makes the better canary."""
+        by_score = grouping.by_key((self._score(candidate), candidate) for candidate in candidates)
+        for score in sorted(by_score, reverse=True):
+            felt = []
+            for candidate in (own for own in by_score[score] if self._rank(own) == rank):
+                if candidate["name"] not in self.tolls or not self.tolls[candidate["name"]].blockers:
+                    return candidate
+                felt.append(candidate)
+            if felt:
+                return felt[0]
+        return None
+
+    def _is_telling(self, canary: Candidate) -> bool:
+        """Tell whether no node of a canary's pool has a better score, apart from those that are blocked or postponed."""
+        score = self._score(canary)
+        better = (own for own in self._candidates if own["pool"] == canary["pool"] and self._score(own) > score)
+        return not any(own["rank"] < LATE and self._rank(own) == own["rank"] for own in better)
+
+    def _score(self, candidate: Candidate) -> int:
+        """Return how well a node's pods would show a fault: best are ready pods with probes that the node runs for users."""
+        site = self._census.sites.get(candidate["name"])
+        if not site or site.node["cordon"] == "operator":
+            return 0
+        ready = (pod for pod in site.pods if pod.is_service and not pod.error)
+        return max((1 + pod.has_probes + 2 * (not pod.stays) for pod in ready), default=0)
 
 
 def _works(site: Site) -> bool:
     return node_health.impact(node_health.of_object(site.node)) < Impact.UNFIT
-
-
-def _score(census: Census, candidate: Candidate) -> int:
-    """Return how well a node's pods would show a fault: best are ready pods with probes that the node runs for users."""
-    if not (site := census.sites.get(candidate["name"])) or site.node["cordon"] == "operator":
-        return 0
-    return max((1 + pod.has_probes + 2 * (not pod.stays) for pod in site.pods if pod.is_service and not pod.error), default=0)
-
-
-def _best_scores(census: Census, candidates: Sequence[Candidate]) -> dict[str, int]:
-    scores: dict[str, int] = {}
-    for candidate in candidates:
-        scores[candidate["pool"]] = max(scores.get(candidate["pool"], 0), _score(census, candidate))
-    return scores
-
-
-def _canaries(census: Census, candidates: Sequence[Candidate]) -> list[Candidate]:
-    """Return the first node with the best score of each pool."""
-    scores, canaries = _best_scores(census, candidates), dict[str, Candidate]()
-    for candidate in candidates:
-        if candidate["pool"] not in canaries and _score(census, candidate) == scores[candidate["pool"]]:
-            canaries[candidate["pool"]] = candidate
-    return [*canaries.values()]
-
-
-def _waves(
-    candidates: Sequence[Candidate], sites: Mapping[str, Site], tolls: Mapping[str, Toll], rooms: Rooms, begins_now: bool
-) -> Iterator[list[Candidate]]:
-    """Yield the waves of one rank. Each begins with the first node that is left, and then serves the slowest pools first."""
-    pools: dict[str, collections.deque[Candidate]] = collections.defaultdict(collections.deque)
-    for candidate in candidates:
-        pools[candidate["pool"]].append(candidate)
-    taken: set[str] = set()
-    for first in (candidate for candidate in candidates if candidate["name"] not in taken):
-        wave = _Wave(sites, tolls, rooms, begins_now and not taken)
-        wave.add(pools[first["pool"]].popleft())
-        for queue in sorted(filter(None, pools.values()), key=lambda queue: -len(queue) / queue[0]["pool_limit"]):
-            misses: list[Candidate] = []
-            while queue and len(misses) < MAX_MISSES and wave.has_place(queue[0]):
-                if not wave.add(candidate := queue.popleft()):
-                    misses.append(candidate)
-            queue.extendleft(reversed(misses))
-        taken.update(candidate["name"] for candidate in wave.members)
-        yield wave.members
 
 
 class _Wave:
@@ -166,11 +212,3 @@ class _Wave:
         self.members.append(candidate)
         self._pools[candidate["pool"]] += 1
         return True
-
-
-def _floors(toll: Toll) -> Iterator[tuple[str, Floor]]:
-    """Yield the workloads whose pods have to leave one after another. The API sees to that for those with a budget."""
-    for group, count in toll.demand.items():
-        if isinstance(group, Replicas) and count > group.allowed:
-            floor = group.ready - group.allowed
-            yield group.key, Floor(ready=floor - toll.waiting.get(group, 0), settled=floor + group.unschedulable)
