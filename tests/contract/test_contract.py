@@ -11,11 +11,13 @@ import salt.loader
 import salt.minion
 import yaml
 
+from k8s_core.errors import ConfigError
 from k8s_core.master.commands import execution
 from k8s_core.master.commands.runner import Runner
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary
 from k8s_core.master.report.record import Recorder
+from k8s_core.model.config.sections import FORMER_OVERRIDES
 from k8s_core.model.runs.record import RETCODES
 from k8s_core.model.runs.result import Outcome, Result
 from tests.support import interface
@@ -175,10 +177,27 @@ def test_record_has_the_fields_of_the_manual():
 @pytest.mark.parametrize("node_name", [None, "controller-1"])
 def test_pillar(release, node_name, resolve, declared):
     """A pillar that spells out each key with the default of its release is valid, and no key is dropped."""
-    config = resolve(release["pillar"], declared, {"rollout": {"ignore": release["rollout_ignore"]}}, node=node_name)
+    ignore = [name for name in release["rollout_ignore"] if name not in FORMER_OVERRIDES]
+    config = resolve(release["pillar"], declared, {"rollout": {"ignore": ignore}}, node=node_name)
     # For the master, the table of certificates becomes a list.
     expected = {path for path in key_paths(release["pillar"]) if node_name or not path.startswith(":pki:certificates:")}
     assert sorted(expected - key_paths(config)) == []
+
+
+@pytest.mark.parametrize(
+    ("entry", "replacement"), [("nodes", "skip='*'"), ("used-runtimes", "displaced-pods"), ("used-runtimes:w1", "displaced-pods")]
+)
+def test_former_override_gets_one_error_with_its_replacement(entry, replacement, resolve, declared, salt_run):
+    with pytest.raises(ConfigError) as refusal:
+        resolve(declared, {"rollout": {"ignore": [entry]}})
+    (error,) = refusal.value.errors
+    assert replacement in error
+    assert replacement in salt_run("k8s_rollout.deploy", ignore=entry)["error"]
+
+
+@pytest.mark.parametrize("name", FORMER_OVERRIDES)
+def test_former_override_has_an_upgrade_step(name):
+    assert f"`ignore={name}`" in (ROOT / "CHANGELOG.md").read_text()
 
 
 @pytest.mark.parametrize(("fields", "status"), [({}, 0), ({"rows": [{}]}, 2), ({"others": [{}]}, 2), ({"retcode": 1}, 1)])

@@ -76,14 +76,15 @@ def preflight(run: Run) -> Iterator[Step]:
     is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
     is_repair = is_repair or any(status.get("stopped") for status in cluster.controllers.values())
     is_converged = len(plan.converged) == len(config["controllers"])
-    if is_repair or "nodes" in config["rollout"]["ignore"] or is_converged:
+    if is_repair or is_converged:
         return
     yield SurveyNodes()
     if run.nodes.listing_error:  # the rollout may be what lets the API list them again
         return
     work, ending = node_work.plan(run, is_early=True), "Nothing was changed, not even the control plane."
     if errors := [*work.errors, *_departure(run, plan.membership.leaving).screen(run).errors]:
-        yield roll.refuse(run, [*dict.fromkeys(errors)], f"{ending} {override(run, 'nodes')}")
+        way_out = "" if run.request.remove else " To deploy everything but the nodes: skip='*'."  # `remove` needs its nodes
+        yield roll.refuse(run, [*dict.fromkeys(errors)], ending + way_out)
     elif not run.test:
         yield from validation.steps(run, [task.node for task in work.tasks], True, ending)
 

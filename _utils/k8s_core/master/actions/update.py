@@ -199,7 +199,7 @@ def _row(change: KubeletChange) -> dict[str, Any]:
 
 
 def displaced(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
-    """Return by node why the restart with its new settings would push running pods out."""
+    """Return by node why the restart with its new settings would push running pods out, or take their runtime away."""
     relevant = {"kubelet.yaml", "kubelet.service"}
     limits = {}
     for change in (change for change in changes if change.node.reports and not (change.drains or change.is_new)):
@@ -208,11 +208,12 @@ def displaced(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
             limits[change.name] = Limits(labels={**dict.fromkeys(previous), **change.target.node.marks["labels"]})
             if change.is_takeover or relevant & {*change.files}:
                 limits[change.name]["settings"] = displacement.settings(change.target.texts)
-    return jobs.ask(run, remote.api.displaced(limits)) if limits else {}
+    reasons = jobs.ask(run, remote.api.displaced(limits)) if limits else {}
+    return reasons | _dropped_runtimes(run, changes)
 
 
-def dropped_runtimes(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
-    """Return by node which pods use a runtime that its new file for containerd lacks. A drain would only move that fault."""
+def _dropped_runtimes(run: Run, changes: Sequence[KubeletChange]) -> dict[str, str]:
+    """Return by node which pods use a runtime that its new file for containerd lacks, even if it is drained anyway."""
     dropped = {
         change.name: handlers.dropped(machine, change.target.texts[node_schema.RUNTIME_CONFIG])
         for change in changes
@@ -222,7 +223,8 @@ def dropped_runtimes(run: Run, changes: Sequence[KubeletChange]) -> dict[str, st
         return {}
     return {
         name: "; ".join(
-            f"containerd would lose {f'the runtime {handler}' if handler else 'its default runtime'}, which {some(pods)} uses"
+            f"containerd would lose {f'the runtime {handler}' if handler else 'its default runtime'}, which {some(pods)} uses, "
+            "because worker:containerd lacks it"
             for handler, pods in users.items()
         )
         for name, users in jobs.ask(run, remote.api.handler_users(dropped)).items()

@@ -107,9 +107,6 @@ def _changes(run: Run, excluded: Collection[str]) -> tuple[list[KubeletChange], 
     }
     displaced, errors = update.displaced(run, due), [*removal.rename_errors(run), *proxy.errors(run, due)]
     errors += pod_network.errors(run, due)
-    dropped = update.dropped_runtimes(run, [change for change in due if not ignores(run, "used-runtimes", change.node)])
-    advice = f"Declare that runtime in worker:containerd, or remove these pods. {override(run, 'used-runtimes', dropped)}"
-    errors += [(name, f"{reason}. {advice}") for name, reason in dropped.items()]
     # The killed pods have moved to other nodes, so a second attempt on the same node would wrongly pass.
     kills = {
         name: f"this change was rolled back: {note['error'].rstrip('.')}"

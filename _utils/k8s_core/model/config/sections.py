@@ -31,19 +31,21 @@ Override = Literal[
     "turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity", "release", "drop-ins",
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
-    "unmanaged-pods", "drain", "nodes", "node-gate", "last-worker", "displaced-pods", "foreign-nodes", "workloads", "connections",
-    "unknown-fields", "test-pod", "used-runtimes", "local-volumes", "between-waves", "pod-network", "manifests", "dns",
+    "unmanaged-pods", "drain", "node-gate", "last-worker", "displaced-pods", "foreign-nodes", "workloads", "connections",
+    "unknown-fields", "test-pod", "local-volumes", "between-waves", "pod-network", "manifests", "dns",
 ]  # fmt: skip
 # An entry of ``rollout:ignore`` can limit these to some nodes, as CHECK:NODE.
 NODE_OVERRIDES: tuple[Override, ...] = (
-    "drain", "unmanaged-pods", "node-gate", "last-worker", "displaced-pods", "used-runtimes", "local-volumes",
+    "drain", "unmanaged-pods", "node-gate", "last-worker", "displaced-pods", "local-volumes",
 )  # fmt: skip
+# The overrides of earlier releases, each with what to do instead.
+FORMER_OVERRIDES = {"nodes": "Deploy with skip='*' instead", "used-runtimes": "Write displaced-pods, which drains the node first"}
 PodSecurity = Literal["auto", "enforce", "warn", "none"]
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}
 
 materials, sans = Many(values.material, required=True), Many(values.subject_name)
-override = node_values.for_nodes(choice(*get_args(Override), noun="override"), NODE_OVERRIDES)
+override = node_values.for_nodes(choice(*get_args(Override), noun="override", former=FORMER_OVERRIDES), NODE_OVERRIDES)
 overrides = Many(override, optional=True)
 
 

@@ -103,10 +103,11 @@ def releases(cluster):
     return [cluster.machines[node].live[API].release for node in cluster.members]
 
 
-def deploy_until(cluster, title, kind="stop"):
+def deploy_until(cluster, title, kind="stop", **arguments):
     """Interrupt a deploy just before the step with this title."""
     other = cluster.copy(cluster.directory.with_name("trial"))
-    return cluster.run("deploy", Interruption(kind, [step.title for step in other.run("deploy").steps].index(title)))
+    titles = [step.title for step in other.run("deploy", **arguments).steps]
+    return cluster.run("deploy", Interruption(kind, titles.index(title)), **arguments)
 
 
 # -- pending edits
@@ -282,8 +283,8 @@ def test_restore_takes_what_a_new_site_needs_and_sends_no_password(cluster):
 
 
 def test_restore_with_a_downgrade_takes_back_half_an_upgrade(cluster):
-    cluster.declare(release="1.38.0", rollout={"ignore": ["nodes"]})
-    deploy_until(cluster, "Update the API server on c2")
+    cluster.declare(release="1.38.0")
+    deploy_until(cluster, "Update the API server on c2", skip=["*"])
     assert releases(cluster) == ["1.38.0", "1.37.2", "1.37.2"]
     cluster.declare(release="1.37.2")
     assert (restore(cluster, {"from": "c2"}, ignore=["downgrade"]).errors, releases(cluster)) == ([], ["1.37.2"] * 3)

@@ -134,10 +134,15 @@ def test_nodes_are_refused_before_the_control_plane_changes(cluster, fault, name
         cluster.machines[name].kubelet.facts = fault
     cluster.declare(release=NEW)
     before, trace = cluster.snapshot(), cluster.run("deploy")
-    assert (trace.outcome, cluster.snapshot(), "ignore=nodes" in trace.text) == (Outcome.FAILED, before, True)
-    cluster.declare(["c1", "c2", "c3"], rollout={"ignore": ["nodes"]})
+    assert (trace.outcome, cluster.snapshot(), "skip='*'" in trace.text) == (Outcome.FAILED, before, True)
+    assert cluster.due("c1")
+    cluster.declare(["c1", "c2", "c3"])
+    trace = cluster.run("deploy", skip=["*"])
+    assert (trace.errors, batches(trace), [cluster.due(name) for name in ("c1", "c2", "c3")]) == ([], [], [[], [], []])
+    for name in names:
+        cluster.machines[name].kubelet.facts = {}
     trace = cluster.run("deploy")
-    assert (trace.outcome, batches(trace), cluster.due("c3"), trace.advice) == (Outcome.FAILED, [], [], [])
+    assert (trace.errors, {name for batch in batches(trace) for name in batch} >= {*WORKERS}) == ([], True)
 
 
 @pytest.mark.parametrize("component", ["kube-apiserver", "kube-scheduler"])

@@ -228,6 +228,13 @@ def test_deploy_drops_no_runtime_that_a_pod_uses(cluster, edited):
     assert (cluster.run("deploy").outcome, of_kubelets(cluster, "restarts")[WORKERS[0]]) == (Outcome.FAILED, 2)
 
 
+def test_override_drains_the_node_before_it_loses_a_runtime(cluster, edited):
+    edited.handlers = {"gpu": ["ml/train"]}
+    assert "ignore=displaced-pods:w2" in cluster.run("deploy").text
+    trace = cluster.run("deploy", ignore=["displaced-pods:w2"])
+    assert (trace.errors, "Drain w2" in [step.title for step in trace.steps], edited.edits) == ([], True, {})
+
+
 def test_edit_that_the_pillar_has_got_is_no_problem_after_one_deploy(cluster):
     configure(cluster, maxPods=200)
     text = cluster.run("deploy", test=True).runs[0].nodes["w2"].target.texts["kubelet.yaml"]

@@ -65,11 +65,12 @@ def optional(kind: Scalar) -> Scalar:
     return replace(kind, optional=True)
 
 
-def choice(*options: str, noun: str = "") -> Scalar:
+def choice(*options: str, noun: str = "", former: Mapping[str, str] | None = None) -> Scalar:
     """
     Return a kind that accepts one of ``options``, case-insensitively.
 
-    With a ``noun`` for the options, the error suggests the nearest name instead of listing all of them.
+    With a ``noun`` for the options, the error suggests the nearest name instead of listing all of them. ``former`` has the
+    advice for each option that was removed.
     """
     names = [RENAMED.get(option, option) for option in options]  # as the manual has them
     known = {spelling: option for option, name in zip(options, names, strict=True) for spelling in (name, option)}
@@ -77,6 +78,8 @@ def choice(*options: str, noun: str = "") -> Scalar:
 
     def parse(value: Any) -> str:
         name = {spelling.lower(): option for spelling, option in known.items()}.get(_word(value).lower())
+        if former and (advice := former.get(_word(value).lower())):
+            raise Invalid(f"the {noun} {outline(value)} is gone. {advice}")
         if not name and noun:
             raise Invalid(f"no such {noun} as {outline(value)}{messages.nearest(value, names)}")
         return _text(name)
