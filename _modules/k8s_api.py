@@ -11,7 +11,7 @@ from k8s_core.machine.cluster import (
     conditions,
     csr,
     dns_server,
-    eviction,
+    drain,
     migration,
     nodes,
     planning,
@@ -79,7 +79,9 @@ stranded_claims = offer_with(_running, nodes.stranded)
 
 # Drains and waves
 outlook = offer_with(_running, planning.outlook)
-evict = offer_with(_running, eviction.evict)
+begin_drain = offer_with(_running, drain.begin)
+evict = offer_with(_running, drain.evict)
+shortfalls = offer_with(_running, drain.shortfalls)
 unreleased = offer_with(_running, nodes.unreleased)
 readiness = offer_with(_running, workloads.readiness)
 unscheduled = offer_with(_running, workloads.unscheduled)

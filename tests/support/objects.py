@@ -3,6 +3,7 @@
 from k8s_core.model.config import node_schema
 
 LONG_AGO = "2020-01-01T00:00:00Z"
+VERSIONS = {"Job": "batch/v1", "Pod": "v1", "Node": "v1", "Workflow": "argoproj.io/v1alpha1", "TaskRun": "tekton.dev/v1"}
 
 
 def node(name, labels=None, taints=(), cpu="4", is_ready=True, cordon=""):
@@ -22,7 +23,7 @@ def node(name, labels=None, taints=(), cpu="4", is_ready=True, cordon=""):
 def pod(name, node_name, owner="", kind="ReplicaSet", cpu="", has_probes=False, is_ready=True, restarts=0, **spec):
     """Return a pod in the namespace ``shop``, with the label ``app: OWNER``."""
     container = {"resources": {"requests": {"cpu": cpu} if cpu else {}}} | ({"readinessProbe": {}} if has_probes else {})
-    owners = [{"kind": kind, "name": owner, "controller": True}] if owner else []
+    owners = [{"apiVersion": VERSIONS.get(kind, "apps/v1"), "kind": kind, "name": owner, "controller": True}] if owner else []
     return {
         "metadata": {"namespace": "shop", "name": name, "uid": name, "labels": {"app": owner}, "ownerReferences": owners},
         "spec": {"nodeName": node_name, "containers": [container], **spec},

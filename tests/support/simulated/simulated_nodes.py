@@ -542,7 +542,22 @@ class Nodes:
             own.annotations["obstacle"] = obstacles.get(name, "")
         return {}
 
-    def evict(self, _, names, forced, uids, floors):
+    def begin_drain(self, _, names):
+        able = [name for name, node in self.listed(_, names).items() if node_reports.can_drain(node)]
+        self.cordon(_, able)
+        debt = {"ready": self.readiness(_, ())[WORKLOAD]["ready"], "wish": REPLICAS, "owners": []}
+        owing = [name for name in able if self.kubelet(name).has_pods]
+        return {
+            name: {"node": node, "debts": {WORKLOAD: debt} if name in owing else {}}
+            for name, node in self.listed(_, names).items()
+        }
+
+    def shortfalls(self, _, owed):
+        ready, cause = self.readiness(_, ())[WORKLOAD]["ready"], self.unscheduled(_, ())[WORKLOAD]
+        short = {key: debt["ready"] for key, debt in owed.items() if key == WORKLOAD and ready < debt["ready"]}
+        return {key: {"ready": ready, "needed": needed, "is_waiting": True, "cause": cause} for key, needed in short.items()}
+
+    def evict(self, _, names, forced, uids, unpaced, owed=None):
         cluster, wave = self.cluster, names
         self.cordon(_, names)
         unmanaged = self.unmanaged(_, [name for name in names if name not in forced])

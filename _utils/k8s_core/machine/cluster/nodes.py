@@ -60,12 +60,12 @@ def unreleased(api: Instance, names: Collection[str]) -> dict[str, list[str]]:
     with Client(api, TRIES) as client:
         for name in names:
             in_use = (client.find(f"{NODES}/{name}") or {}).get("status", {}).get("volumesInUse") or []
-            sources = [source for pod in pods_on(client, name) if not drain.has_ended(pod) for source in _sources(client, pod)]
+            sources = [source for pod in pods_on(client, name) if not drain.has_ended(pod) for source in volumes_of(client, pod)]
             volumes[name] = [volume for volume in in_use if not any(drain.is_volume(volume, source) for source in sources)]
     return {name: own for name, own in volumes.items() if own}
 
 
-def _sources(client: Client, pod: Object) -> Iterator[Object]:
+def volumes_of(client: Client, pod: Object) -> Iterator[Object]:
     """Yield the volumes of a pod, and the specifications of the PersistentVolumes behind its claims."""
     claims = f"/api/v1/namespaces/{pod['metadata']['namespace']}/persistentvolumeclaims"
     for volume in pod["spec"].get("volumes") or ():

@@ -37,6 +37,16 @@ def ignores(run: Run, check: Override, node: Node) -> bool:
     return any(name == check and (not pattern or node.is_named(pattern)) for name, _, pattern in entries)
 
 
+def accepts_loss(run: Run, node: Node) -> bool:
+    """
+    Tell whether the workloads of a node may lose more than they can spare, by the override ``workloads:NODE``.
+
+    Without a node or a glob, that override is about the rehearsal of the control plane only.
+    """
+    entries = [entry.partition(":") for entry in run.config["rollout"]["ignore"]]
+    return any(name == "workloads" and pattern and node.is_named(pattern) for name, _, pattern in entries)
+
+
 def override(run: Run, checks: Override | Sequence[Override], names: Collection[str] = ()) -> str:
     """
     Return the advice on how to ignore checks for one run, in addition to the checks that this run ignores.

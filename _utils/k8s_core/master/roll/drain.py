@@ -7,7 +7,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
-from k8s_core.master.nodes.wording import by_reason, ignores, override, some
+from k8s_core.master.nodes.wording import accepts_loss, by_reason, ignores, override, some
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import drain as rules
 from k8s_core.model.nodes import node_reports
@@ -115,6 +115,7 @@ def _evict(
 ) -> tuple[list[str], dict[str, list[RemainingPod]]]:
     """Move the pods off the nodes. Return the nodes whose kubelets still report at the end, and the pods that are left."""
     forced = [name for name in names if ignores(run, "unmanaged-pods", run.nodes[name])]
+    unpaced = [name for name in names if accepts_loss(run, run.nodes[name])]
     left: dict[str, list[RemainingPod]] = {}
 
     def remaining() -> list[str]:
@@ -123,7 +124,7 @@ def _evict(
         if uids:
             names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
         busy = [name for name in names if not uids or name in left]
-        left = jobs.ask(run, remote.api.evict(busy, forced, uids, dict(floors))) if busy else {}
+        left = jobs.ask(run, remote.api.evict(busy, forced, uids, unpaced)) if busy else {}
         return rules.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})
 
     _wait(run, remaining, deadline)

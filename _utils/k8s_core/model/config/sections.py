@@ -36,7 +36,7 @@ Override = Literal[
 ]  # fmt: skip
 # An entry of ``rollout:ignore`` can limit these to some nodes, as CHECK:NODE.
 NODE_OVERRIDES: tuple[Override, ...] = (
-    "drain", "unmanaged-pods", "node-gate", "last-worker", "displaced-pods", "local-volumes",
+    "drain", "unmanaged-pods", "node-gate", "last-worker", "displaced-pods", "local-volumes", "workloads",
 )  # fmt: skip
 # The overrides of earlier releases, each with what to do instead.
 FORMER_OVERRIDES = {"nodes": "Deploy with skip='*' instead", "used-runtimes": "Write displaced-pods, which drains the node first"}

@@ -115,7 +115,7 @@ def summarize(pod: drain.Pod, now: float) -> Pod | None:
     status = pod.get("status", {})
     is_killed = status.get("phase") == "Failed" and status.get("reason") not in BLAMELESS
     # A pod that runs to completion is no longer ready once one container has finished, and its failure is its own.
-    is_ending = drain.has_ended(pod) or (drain.ends_by_itself(pod) and not is_ready(pod))
+    is_ending = drain.has_ended(pod) or (drain.may_end(pod) and not is_ready(pod))
     if drain.is_test_pod(pod) or (not is_killed and (is_ending or pod["metadata"].get("deletionTimestamp"))):
         return None
     containers = status.get("containerStatuses") or ()

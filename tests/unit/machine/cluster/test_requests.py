@@ -5,9 +5,7 @@ import json
 import pytest
 
 from k8s_core.machine.clients import apiserver
-from k8s_core.machine.cluster import canary, eviction, nodes, workloads
-from k8s_core.model.nodes import drain
-from tests.support import objects
+from k8s_core.machine.cluster import canary, drain, nodes, workloads
 
 POD = {"metadata": {"namespace": "shop", "name": "web", "uid": "1", "creationTimestamp": "2026-01-01T00:00:00Z"}}
 
@@ -55,7 +53,7 @@ def test_denied_eviction_is_told_from_a_budget(api, status, is_denied):
         status,
         {"message": "no", "details": {"causes": [{"message": "no"}]}},
     )
-    assert eviction._evict({}, POD).cause == ("denied" if is_denied else "budget")
+    assert drain._evict({}, POD).cause == ("denied" if is_denied else "budget")
 
 
 @pytest.mark.parametrize(
@@ -81,57 +79,3 @@ def test_rotation_does_not_wait_for_the_pods_of_a_machine_that_is_off(api, name,
     spec = {"nodeName": name, "containers": [], "volumes": [{"configMap": {"name": "kube-root-ca.crt"}}]}
     api |= {"/api/v1/secrets": {"items": []}, "/api/v1/pods": {"items": [POD | {"spec": spec}]}}
     assert workloads.key_users({}, {"kubernetes": None})[0]["restart"]["count"] == count
-
-
-@pytest.fixture
-def draining(api, monkeypatch):
-    """The pods of the API. One that is evicted terminates, and stays."""
-    pods = []
-    monkeypatch.setattr(eviction, "ROUND_S", 0)
-    monkeypatch.setattr(nodes, "cordon", lambda *_: None)
-    monkeypatch.setattr(nodes, "pods_on", lambda client, name: [pod for pod in pods if pod["spec"]["nodeName"] == name])
-    monkeypatch.setattr(
-        eviction, "_evict", lambda _, pod: pod["metadata"].update(deletionTimestamp="now") or drain.terminating(pod)
-    )
-    api["/api/v1/namespaces/shop/pods"] = {"items": pods}
-    api["/apis/apps/v1/namespaces/shop/statefulsets/db"] = {"spec": {"replicas": 3}}
-    return pods
-
-
-FLOORS = {"shop/StatefulSet/db": {"ready": 2, "settled": 2}}
-
-
-def causes(forced=(), floors=None):
-    left = eviction.evict({}, ["w1", "w2"], forced, None, floors or {})
-    return {pod["pod"].removeprefix("shop/"): pod["cause"] for pods in left.values() for pod in pods}
-
-
-def test_second_member_of_a_stateful_set_leaves_once_the_first_is_replaced(draining):
-    draining += objects.replicas("db", ["w1", "w1", "w3"], kind="StatefulSet")
-    floors = FLOORS
-    assert causes(floors=floors) == {"db-0": "terminating", "db-1": "paced"}
-    draining[0] = objects.pod("db-0", "w3", "db", "StatefulSet", is_ready=False)
-    assert causes(floors=floors) == {"db-1": "paced"}
-    draining[0] = objects.pod("db-0", "w3", "db", "StatefulSet")
-    assert causes(floors=floors) == {"db-1": "terminating"}
-
-
-@pytest.mark.parametrize(
-    ("cause", "expected"), [("refused", "paced"), ("scaled down", "terminating"), ("unschedulable", "terminating")]
-)
-def test_pace_waits_only_for_a_replacement_that_may_come(api, draining, cause, expected):
-    draining += objects.replicas("db", ["w1", "w3"], kind="StatefulSet")
-    if cause == "scaled down":
-        api["/apis/apps/v1/namespaces/shop/statefulsets/db"] = {"spec": {"replicas": 2}}
-    if cause == "unschedulable":
-        draining.append(
-            objects.pod("db-2", "", "db", "StatefulSet")
-            | {"status": {"conditions": [{"type": "PodScheduled", "reason": "Unschedulable"}]}}
-        )
-    assert causes(floors=FLOORS) == {"db-0": expected}
-
-
-def test_pod_without_an_owner_keeps_only_its_own_node_from_being_emptied(draining):
-    draining += [objects.pod("build", "w1", restartPolicy="Never"), *objects.replicas("web", ["w1", "w2"])]
-    assert causes() == {"build": "unfinished", "web-0": "untouched", "web-1": "terminating"}
-    assert {*causes(forced=["w1"]).values()} == {"terminating"}

@@ -242,7 +242,12 @@ SUSPICIONS = {  # the pods, the keys of those that worked before the change, whe
         True,
         ["w1"],
     ),
-    "CI pods": ([*failing("a", ["w1"], restartPolicy="Never"), *failing("b", ["w1"], restartPolicy="Never")], ["a-w1"], True, []),
+    "CI pods": (
+        [own for name in "ab" for own in failing(name, ["w1"], kind="TaskRun", restartPolicy="Never")],
+        ["a-w1"],
+        True,
+        [],
+    ),
 }
 
 

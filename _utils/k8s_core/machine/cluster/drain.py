@@ -1,0 +1,220 @@
+"""Move the pods off nodes through the Eviction API, no faster than their workloads can spare them, and see them return."""
+
+import collections
+import functools
+import json
+import time
+from collections.abc import Collection, Mapping, Sequence
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.clients.apiserver import Client, Object
+from k8s_core.machine.cluster import nodes
+from k8s_core.machine.cluster.nodes import CONFLICT, TRIES
+from k8s_core.machine.cluster.owners import Owners
+from k8s_core.model.config.types import Instance
+from k8s_core.model.nodes import debts, displacement, drain, floor, node_reports
+from k8s_core.model.nodes.debts import Debt, DrainStart, Shortfall
+from k8s_core.model.nodes.drain import Counts, Hold, RemainingPod, WorkloadKey
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.system import observations, waiting
+
+ROUND_S, POLL_S = 5, 0.5
+AT_ONCE = 10  # evictions
+
+
+def begin(api: Instance, names: Collection[str]) -> dict[str, DrainStart]:
+    """
+    Cordon the nodes that can be drained, and return each Node with the debts to the workloads on it.
+
+    The cordon comes first, so that no pod arrives after the debts are read. A node without a Node is left out.
+    """
+    able = [name for name, node in nodes.listed(api, names).items() if node_reports.can_drain(node)]
+    nodes.cordon(api, able)
+    with Client(api, TRIES) as client:
+        workloads = _Workloads(client, Owners(client))
+        owed = {name: workloads.debts_for(nodes.pods_on(client, name)) for name in able}
+    return {name: {"node": node, "debts": owed.get(name, {})} for name, node in nodes.listed(api, names).items()}
+
+
+def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
+    """Return the debts that are still open."""
+    result = {}
+    with Client(api, TRIES) as client:
+        owners = Owners(client)
+        workloads = _Workloads(client, owners)
+        for key, debt in owed.items():
+            pods = workloads.pods(key)
+            if sum(map(debts.serves, pods)) >= debt["ready"]:
+                continue  # which spares the requests for its owner
+            if lack := debts.shortfall(debt, owners.wish(WorkloadKey.parse(key).namespace, debt["owners"]), pods):
+                result[key] = lack
+    return result
+
+
+def evict(
+    api: Instance,
+    names: Collection[str],
+    forced: Collection[str],
+    uids: Collection[str] | None,
+    unpaced: Collection[str],
+    owed: Mapping[str, Debt] | None = None,
+) -> dict[str, list[RemainingPod]]:
+    """
+    Cordon nodes, and evict their pods for a few seconds. Returns the pods that are left, by node.
+
+    A pod without an owner is evicted only from a node in ``forced``. On any other, no pod is touched while it is there. Later
+    calls name the ``uids`` of the pods that were left: one that tolerates the cordon is replaced on the same node, and must not
+    be evicted again and again. The floor holds on all nodes but the ``unpaced``. ``owed`` has the debts of this drain.
+    """
+    if uids is None:
+        nodes.cordon(api, names)
+    with Client(api, TRIES) as client:
+        owners, wanted = Owners(client), None if uids is None else {*uids}
+        for _ in waiting.attempts(ROUND_S, POLL_S):
+            pods = [pod for name in names for pod in nodes.pods_on(client, name) if drain.must_leave(pod)]
+            wanted = {pod["metadata"]["uid"] for pod in pods} if wanted is None else wanted
+            floors = _Floors(client, owners, owed or {}, unpaced)
+            left = _evict_round(api, [pod for pod in pods if pod["metadata"]["uid"] in wanted], forced, floors)
+            names = [*dict.fromkeys(pod["spec"]["nodeName"] for pod, _ in left)]
+            if all(hold.cause in ("unmanaged", "untouched") for _, hold in left):
+                break
+        floors = _Floors(client, owners, owed or {}, unpaced)  # the last round has changed the counts
+        return drain.by_node((pod, floors.explained(pod, hold)) for pod, hold in left)
+
+
+def _evict_round(api: Instance, pods: Sequence[Object], forced: Collection[str], floors: "_Floors") -> list[tuple[Object, Hold]]:
+    """Evict the pods that may go now, and return each pod with the reason why it is still there."""
+    occupied = {pod["spec"]["nodeName"] for pod in pods if _is_unmanaged(pod)} - {*forced}
+    holds, due = dict[str, Hold](), dict[str, Object]()
+    for pod in pods:
+        uid = pod["metadata"]["uid"]
+        if pod["spec"]["nodeName"] in occupied:
+            holds[uid] = _hold_beside_unmanaged(pod)
+        elif floors.take(pod):
+            due[uid] = pod
+        else:
+            holds[uid] = drain.PACED
+    holds |= observations.parallel(lambda uid: _evict(api, due[uid]), due, AT_ONCE)
+    return [(pod, holds[pod["metadata"]["uid"]]) for pod in pods]
+
+
+def _is_unmanaged(pod: Object) -> bool:
+    return not (drain.controller(pod) or drain.is_leaving(pod))
+
+
+def _hold_beside_unmanaged(pod: Object) -> Hold:
+    if not _is_unmanaged(pod):
+        return drain.UNTOUCHED
+    return drain.UNFINISHED if drain.ends_by_itself(pod) else drain.UNMANAGED
+
+
+class _Workloads:
+    """Lists the pods of each namespace once. An owner's status would not do, because it still counts a pod just evicted."""
+
+    def __init__(self, client: Client, owners: Owners) -> None:
+        self._client, self._owners = client, owners
+        self._pods: dict[str, dict[str, list[Object]]] = {}
+
+    def pods(self, key: str) -> list[Object]:
+        """Return the pods of a workload that have not ended. The debts of release 1.3 name a ReplicaSet, not its Deployment."""
+        namespace = WorkloadKey.parse(key).namespace
+        if namespace not in self._pods:
+            self._pods[namespace] = collections.defaultdict(list)
+            for pod in self._client.items(f"/api/v1/namespaces/{namespace}/pods"):
+                if not drain.has_ended(pod):
+                    for own in {drain.replica_of(pod), drain.workload_of(pod)}:
+                        self._pods[namespace][own].append(pod)
+        return self._pods[namespace][key]
+
+    def debts_for(self, pods: Sequence[Object]) -> dict[str, Debt]:
+        """Return what the eviction of these pods would owe."""
+        result = {}
+        for key, pod in {drain.replica_of(pod): pod for pod in pods if debts.is_owed(pod)}.items():
+            chain = self._owners.chain(pod)
+            result[key] = debts.new(self.pods(key), self._owners.wish(pod["metadata"]["namespace"], chain), chain)
+        return result
+
+
+class _Floors:
+    """Decides from the pods of one moment which evictions the workloads can spare."""
+
+    def __init__(self, client: Client, owners: Owners, owed: Mapping[str, Debt], unpaced: Collection[str]) -> None:
+        self._client, self._owners, self._owed, self._unpaced = client, owners, owed, unpaced
+        self._workloads, self._now = _Workloads(client, owners), time.time()
+        self._counts: dict[str, Counts] = {}
+        self._selectors: dict[str, list[Object]] = {}
+        self._volumes: dict[str, list[Object]] = {}
+
+    def take(self, pod: Object) -> bool:
+        """Tell whether a pod may go now, and count it as gone if so. The API enforces budgets."""
+        key, node = drain.replica_of(pod), pod["spec"]["nodeName"]
+        if not debts.is_owed(pod) or self._has_budget(key):
+            return True
+        counts, waits = self._count(pod), functools.partial(self._waits_only_for, node)
+        if node not in self._unpaced:
+            here = floor.with_waiting(counts, self._workloads.pods(key), self._owed.get(key), self._now, waits)
+            if not drain.spare(here):
+                return False
+        self._counts[key] = counts._replace(ready=counts.ready - 1)
+        return True
+
+    def explained(self, pod: Object, hold: Hold) -> Hold:
+        """Return a hold with the sibling that is its cause, if the floor or a budget holds a pod of a workload that is short."""
+        if hold.cause not in ("paced", "budget") or not debts.is_owed(pod):
+            return hold
+        counts, siblings = self._count(pod), self._workloads.pods(drain.replica_of(pod))
+        if counts.ready >= counts.wanted:
+            return hold
+        here = sum(1 for own in siblings if debts.serves(own) and own["spec"]["nodeName"] == pod["spec"]["nodeName"])
+        culprit = debts.describe(drain.replica_of(pod), debts.lack(siblings, counts.wanted))
+        return hold._replace(culprit=culprit, is_vital=not drain.survives(counts, here))
+
+    def _count(self, pod: Object) -> Counts:
+        key = drain.replica_of(pod)
+        if key not in self._counts:
+            debt = self._owed.get(key)
+            wish = self._owners.wish(pod["metadata"]["namespace"], debt["owners"] if debt else self._owners.chain(pod))
+            self._counts[key] = floor.count(key, self._workloads.pods(key), wish, debt, self._now)
+        return self._counts[key]
+
+    def _has_budget(self, key: str) -> bool:
+        """Tell whether budgets cover all the ready pods of a workload."""
+        namespace = WorkloadKey.parse(key).namespace
+        if namespace not in self._selectors:
+            budgets = self._client.items(f"/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets")
+            self._selectors[namespace] = [own["spec"]["selector"] for own in budgets if own["spec"].get("selector") is not None]
+        labels = (pod["metadata"].get("labels", {}) for pod in self._workloads.pods(key) if debts.serves(pod))
+        return all(any(displacement.matches(selector, own) for selector in self._selectors[namespace]) for own in labels)
+
+    def _waits_only_for(self, name: str, pod: Object) -> bool:
+        uid = pod["metadata"]["uid"]
+        if uid not in self._volumes:
+            self._volumes[uid] = [*nodes.volumes_of(self._client, pod)]
+        return floor.waits_only_for(name, pod, self._volumes[uid], self._nodes)
+
+    @functools.cached_property
+    def _nodes(self) -> dict[str, NodeObject]:
+        return nodes.listed(self._client.api)
+
+
+def _evict(api: Instance, pod: Object) -> Hold:
+    """Return why the pod is still there."""
+    metadata = pod["metadata"]
+    if metadata.get("deletionTimestamp"):
+        return drain.terminating(pod)
+    place = {key: metadata[key] for key in ("name", "namespace")}
+    # A StatefulSet gives the same name to the pod that replaces this one.
+    options = {"preconditions": {"uid": metadata["uid"]}}
+    body = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": place, "deleteOptions": options})
+    try:
+        response = apiserver.request(api, f"/api/v1/namespaces/{place['namespace']}/pods/{place['name']}/eviction", "POST", body)
+    except OSError as exc:
+        raise FormulaError(f"the API server does not respond: {exc}") from exc
+    if response["status"] < 400 or response["status"] in (404, CONFLICT):
+        return drain.terminating(pod)
+    if response["status"] != apiserver.TOO_MANY:
+        return Hold("denied", f"The API refuses its eviction: {apiserver.error_of(response)}")
+    with suppress(ValueError, LookupError, TypeError):  # only this has the name of the budget
+        return Hold("budget", str(json.loads(response["body"])["details"]["causes"][0]["message"]))
+    return Hold("budget", apiserver.error_of(response))

@@ -1,0 +1,171 @@
+"""
+This module defines what a drain owes to a workload, and decides when that is settled.
+
+A debt is the number of ready pods that a workload had before the first eviction. Only ready pods settle it, or a lower wish of
+the workload's owner. Time never does.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple, TypedDict
+
+from k8s_core.model.nodes import drain, node_gate
+from k8s_core.model.nodes.drain import Pod, WorkloadKey
+from k8s_core.model.nodes.node_gate import Baseline
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.util import clock
+
+Object = Mapping[str, Any]
+
+
+class Owner(TypedDict):
+    """Names an object that owns pods, as an entry of ``ownerReferences`` does."""
+
+    apiVersion: str
+    kind: str
+    name: str
+
+
+class Wish(NamedTuple):
+    """Says how many pods the owner of a workload wants."""
+
+    pods: int | None = None  # None if that is not known
+    is_exact: bool = False  # False for a custom resource's bare ``spec.replicas``, which may count shards or groups of pods
+    refused_since: float | None = None  # since when it cannot create pods, for example because of a quota
+
+
+class Debt(TypedDict):
+    """Holds what a workload had before a drain. The master stores it."""
+
+    ready: int
+    wish: int | None  # at that time
+    owners: list[Owner]  # the workload's own object, then the owner of that, and so on
+
+
+class DrainStart(TypedDict):
+    """Holds a Node at the start of its drain, and the debts to the workloads on it."""
+
+    node: NodeObject
+    debts: dict[str, Debt]  # by ``drain.replica_of``
+
+
+class Shortfall(TypedDict):
+    """Describes a debt that is open."""
+
+    ready: int
+    needed: int
+    is_waiting: bool  # an owed pod is missing, or has no node
+    cause: str
+
+
+def serves(pod: Pod) -> bool:
+    """Tell whether a pod counts as ready. One that terminates keeps that condition for a while."""
+    return node_gate.is_ready(pod) and not drain.is_leaving(pod) and not drain.has_ended(pod)
+
+
+def is_owed(pod: Pod) -> bool:
+    """Tell whether the eviction of a pod costs a workload something."""
+    return bool(drain.replica_of(pod)) and serves(pod) and not drain.stays(pod) and not drain.ends_by_itself(pod)
+
+
+def new(pods: Sequence[Pod], wish: Wish, owners: Sequence[Owner]) -> Debt:
+    """Return the debt to a workload with these pods. Those beyond its wish are leaving anyway, by a rollout or by scaling."""
+    ready = sum(map(serves, pods))
+    if wish.is_exact and wish.pods is not None:
+        ready = min(ready, wish.pods)
+    return {"ready": ready, "wish": wish.pods, "owners": [*owners]}
+
+
+def needed(debt: Debt, wish: Wish) -> int:
+    """Return how many ready pods settle a debt."""
+    if wish.pods is None or (debt["wish"] is not None and wish.pods >= debt["wish"]):
+        return debt["ready"]
+    return min(debt["ready"], wish.pods)
+
+
+def shortfall(debt: Debt, wish: Wish, pods: Sequence[Pod]) -> Shortfall | None:
+    """Return what a workload with these pods still lacks; None if the debt is settled."""
+    result = lack(pods, needed(debt, wish))
+    return result if result["ready"] < result["needed"] else None
+
+
+def lack(pods: Sequence[Pod], count: int) -> Shortfall:
+    """Compare the pods of a workload with the number that it should have ready."""
+    ready = sum(map(serves, pods))
+    placed = sum(1 for pod in pods if pod["spec"].get("nodeName") and not drain.is_leaving(pod))
+    return {"ready": ready, "needed": count, "is_waiting": placed < count, "cause": cause(pods)}
+
+
+def cause(pods: Sequence[Pod]) -> str:
+    """Name the pod for which a workload waits, and say why. The newest pod is most likely the replacement."""
+    unready = [pod for pod in pods if not serves(pod)]
+    if not unready:
+        return "its owner has created no replacement"
+    pod = max(unready, key=lambda pod: (not drain.is_leaving(pod), pod["metadata"].get("creationTimestamp", "")))
+    name, node = drain.name_of(pod), pod["spec"].get("nodeName")
+    if not node:
+        message = node_gate.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
+        return f"{name} is Pending: {message[:500].rstrip('.') or 'it has no node yet'}"
+    if drain.is_leaving(pod):
+        return f"{name} on {node} is still terminating"
+    reason = node_gate.why_not_ready(pod).rstrip(".")
+    return f"{name} on {node} is not ready" + ("" if reason == "not ready" else f" ({reason})")
+
+
+def wish_of(owner: Object, scale: Object | None) -> Wish:
+    """Return the wish of an owner that exists. ``scale`` is its subresource of that name, if it has one."""
+    spec, failure = owner.get("spec") or {}, _true_conditions(owner).get("ReplicaFailure")
+    if _is_finished(owner) or spec.get("runStrategy") == "Halted" or spec.get("running") is False:  # the last two: KubeVirt
+        return Wish(0, is_exact=True)
+    if scale is not None:
+        since = clock.epoch(failure["lastTransitionTime"]) if failure and failure.get("lastTransitionTime") else None
+        return Wish(scale.get("spec", {}).get("replicas", 0), is_exact=True, refused_since=since)  # the API omits a 0
+    return Wish(spec["replicas"]) if isinstance(spec.get("replicas"), int) else Wish()
+
+
+def wish_after_deletion(name: str, parent: Object, wish: Wish) -> Wish:
+    """
+    Return the wish of a workload whose own object is gone, given the ``parent`` that owned it and the parent's ``wish``.
+
+    A parent of the same name brings the object back, as a VirtualMachine does its instance. Any other parent has deleted it on
+    purpose, or replaces it under a new name. Then the workload wishes nothing once the parent has all its replicas.
+    """
+    if parent["metadata"]["name"] == name:
+        return Wish(wish.pods)
+    ready = (parent.get("status") or {}).get("readyReplicas")
+    is_short = isinstance(ready, int) and ready < (wish.pods or 0)
+    return Wish() if is_short else Wish(0, is_exact=True)
+
+
+def _is_finished(owner: Object) -> bool:
+    """Tell whether an owner has done its task. Its phase does not tell: an evicted virtual machine has "Succeeded", too."""
+    is_complete = bool({"Complete", "Succeeded"} & _true_conditions(owner).keys())
+    return is_complete or bool((owner.get("status") or {}).get("completionTime"))
+
+
+def _true_conditions(owner: Object) -> dict[str, Object]:
+    """Return the conditions that hold, by type. A custom resource may have anything under that name."""
+    conditions = (owner.get("status") or {}).get("conditions")
+    entries = [entry for entry in conditions if isinstance(entry, dict)] if isinstance(conditions, list) else []
+    return {entry.get("type", ""): entry for entry in entries if entry.get("status") == "True"}
+
+
+def merged(earlier: Mapping[str, Debt], later: Mapping[str, Debt]) -> dict[str, Debt]:
+    """Return both sets of debts in one. A later drain must not take what an earlier one has cost for the normal state."""
+    higher = {key: debt for key, debt in earlier.items() if key not in later or debt["ready"] > later[key]["ready"]}
+    return {**later, **higher}
+
+
+def of_baseline(baseline: Baseline) -> dict[str, Debt]:
+    """Return the debts of a drained node whose trial release 1.3 has left open. It knew only the owners of the group ``apps``."""
+    result: dict[str, Debt] = {}
+    for key, workload in baseline["workloads"].items():
+        _, kind, name = WorkloadKey.parse(key)
+        if workload["ready"] and kind != "DaemonSet":
+            owners = [Owner(apiVersion="apps/v1", kind=kind, name=name)] if workload["generation"] else []
+            result[key] = {"ready": workload["ready"], "wish": None, "owners": owners}
+    return result
+
+
+def describe(key: str, short: Shortfall) -> str:
+    """Return a sentence, without its full stop, about a debt that is open."""
+    return f"{WorkloadKey.parse(key).title} has {short['ready']} of {short['needed']} pods ready: {short['cause']}"

@@ -1,0 +1,76 @@
+"""This module counts the live pods of a workload, so that a drain can tell before each eviction whether it can spare one."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from k8s_core.model.config import node_schema
+from k8s_core.model.nodes import debts, displacement, drain, node_gate, node_reports
+from k8s_core.model.nodes.debts import Debt, Wish
+from k8s_core.model.nodes.drain import LASTING_S, Counts, Pod
+from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.util import clock
+
+CRASHES = 5  # the pauses before so many restarts add up to about LASTING_S
+
+
+def count(key: str, pods: Sequence[Pod], wish: Wish, debt: Debt | None, now: float) -> Counts:
+    """
+    Count the pods of a workload that have not ended.
+
+    The ``debt`` of this drain makes the floor stricter. It tells of pods that an owner without a known wish has yet to recreate.
+    And a pod that was ready before the drain never counts as down, however long its replacement fails.
+    """
+    is_stateful = drain.is_stateful(key)
+    # Only a stateless workload replaces a pod while that is still terminating.
+    members = [pod for pod in pods if is_stateful or not drain.is_leaving(pod)]
+    ready, owed = sum(map(debts.serves, members)), debts.needed(debt, wish) if debt else 0
+    wanted = wish.pods or 0
+    if is_stateful or not wish.is_exact:
+        wanted = max(wanted, len(members), owed)
+    absent = wanted - len(members)  # below 0 in a rollout, whose additional pods may fail without a loss
+    is_refused = wish.refused_since is not None and now - wish.refused_since > LASTING_S
+    down = sum(_is_down(pod, now) for pod in members) + (absent if absent < 0 or is_refused else 0)
+    return Counts(is_stateful, wanted, ready, down=max(min(down, wanted - max(ready, owed)), 0))
+
+
+def with_waiting(counts: Counts, pods: Sequence[Pod], debt: Debt | None, now: float, waits: Callable[[Pod], bool]) -> Counts:
+    """
+    Return the counts with the replacements that have to wait for the node that is being drained, which ``waits`` tells.
+
+    A pod that had no node before the drain is no replacement.
+    """
+    unplaced = [pod for pod in pods if drain.is_unschedulable(pod) and (debt or not _is_down(pod, now))]
+    lost = (min(debt["ready"], counts.wanted) if debt else counts.wanted - counts.down) - counts.ready
+    return counts._replace(waiting=min(sum(map(waits, unplaced)), lost)) if lost > 0 else counts
+
+
+def waits_only_for(name: str, pod: Pod, volumes: Sequence[Mapping[str, Any]], nodes: Mapping[str, NodeObject]) -> bool:
+    """Tell whether, of all the nodes that drains have cordoned, just this one could take a pod with these volumes."""
+    cordoned = [other for other, node in nodes.items() if other == name or node["cordon"] == "formula"]
+    return [other for other in cordoned if _admits(other, nodes[other], pod, volumes)] == [name]
+
+
+def _admits(name: str, node: NodeObject, pod: Pod, volumes: Sequence[Mapping[str, Any]]) -> bool:
+    spec, labels = pod["spec"], node["labels"]
+    affinities = [displacement.affinity_of(spec), *(volume.get("nodeAffinity", {}).get("required", {}) for volume in volumes)]
+    taints = map(node_schema.taint_object, node_reports.dedication(node))
+    return (
+        spec.get("nodeSelector", {}).items() <= labels.items()
+        and all(displacement.fits(affinity, labels, name) for affinity in affinities)
+        and all(displacement.tolerates(spec.get("tolerations", ()), taint) for taint in taints)
+    )
+
+
+def _is_down(pod: Pod, now: float) -> bool:
+    """Tell whether a pod has not been ready for so long that nobody should wait for it."""
+    if debts.serves(pod):
+        return False
+    # Without a readiness probe, a pod that keeps crashing is ready for a moment after each restart.
+    for container in pod.get("status", {}).get("containerStatuses") or ():
+        if container["state"].get("waiting", {}).get("reason") == "CrashLoopBackOff" and container["restartCount"] >= CRASHES:
+            return True
+    if node_gate.is_ready(pod):
+        since = pod["metadata"].get("deletionTimestamp")
+    else:
+        since = node_gate.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
+    return bool(since) and now - clock.epoch(since) > LASTING_S
