@@ -1153,6 +1153,7 @@ def _prepare(
     Raises ConfigError for an invalid ``pillar``, before anything is changed.
     """
     overrides, declaration = pillar or {}, RUNNER.declaration(saltenv, pillarenv)
+    request.refuse_unread(workflow, overrides, reads_reboot=False)
     if workflow is not Workflow.REHEARSE:
         request.validate_overrides(overrides)
     wanted = Request(

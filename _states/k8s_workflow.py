@@ -85,6 +85,8 @@ def _request(workflow: str, declaration: Declaration, positional: list[Any], typ
             once = with_overrides(once, {key: overrides[key] for key in pillar.KEYS if key in overrides})
     arguments.refuse_private_keys([once], {})
     arguments.refuse_lost_names(runner.command_line(__opts__).keywords.get("pillar", ""))
+    added = {key: __pillar__.get(key) for key in __pillar__ if key in overrides or key not in declaration.stored}
+    request.refuse_unread(workflow, added, reads_reboot=True)
     merged = request.meant_for(workflow, {name: __pillar__.get(name) for name in request.ARGUMENTS if name in __pillar__})
     values = request.parse_arguments(request.passed(merged, declaration.stored, overrides) if merged else {})
     if restore := __pillar__.get("kubernetes_controller_restore"):

@@ -27,6 +27,11 @@ This page lists the formula's commands and their arguments. [The glossary](gloss
 Required arguments are shown in capitals. Optional arguments are shown in brackets, with their defaults: pass them as
 `name=value`. `[OPTIONS]` stands for [the shared arguments](#shared-arguments) `cluster`, `pillar` and `test`.
 
+Write a list with commas and without spaces, as in `skip=w1,w2`. A word without a name that follows a list is refused. A schedule
+or salt-api does not keep the order of arguments, so there a call with a named list must name all its optional arguments.
+Globs are Salt's: `*`, `?`, and a single character such as `[135]` or `[1-3]`. Other ranges, such as `w[01-12]` or `w[1:3]`,
+negations and compound targets are refused.
+
 A command that needs `confirm=True` only shows what it would do until you add it. `deploy` needs no confirmation, so preview it
 with [`plan`](#k8s_rolloutplan). Runners that change the cluster print their progress and save a record, as
 [`deploy`](#k8s_rolloutdeploy) does.

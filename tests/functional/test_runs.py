@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 
 import pytest
+import yaml
 
 from k8s_core.master.commands import execution
 from k8s_core.master.engine.step import Step
@@ -96,6 +97,24 @@ def test_only_deploy_and_reboot_take_skip_and_batch_size(requested, workflow, pi
 )
 def test_orchestration_refuses_a_wrong_batch_size(requested, pillar, error):
     assert requested("reboot", pillar).startswith(error)
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("{skip: w1 w2}", "Write w1,w2"),
+        ("{skip: w1, w2}", "skip: ['w1', 'w2']"),
+        ("{skip:w1}", "skip: VALUE"),
+        ("{skip: 'w[1:3]'}", "compound targets"),
+        ("{nodes: w1}", "Write it below kubernetes_controller_reboot"),
+        ("{kubernetes_controller_reboot: {skip: w1,w2}}", "skip: ['w1', 'w2']"),
+        ("{kubernetes_controller_reboot: {nodes:w1}}", "nodes: VALUE"),
+        ("{kubernetes_controller_reboot: {nodes: ''}}", "nodes: expected a name"),
+        ("{kubernetes_controller_reboot: {sls: patch kernel}}", "Write patch,kernel"),
+    ],
+)
+def test_orchestration_loses_no_part_of_a_list(requested, text, words):
+    assert words in requested("reboot", yaml.safe_load(text))
 
 
 def is_locked(directory):

@@ -16,7 +16,6 @@ from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.master.commands import origin
 from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import terminal
-from k8s_core.model.config import masking
 from k8s_core.model.runs import arguments
 from k8s_core.model.runs.record import Record
 from k8s_core.system import files, synced
@@ -66,7 +65,8 @@ class Runner:
         """
 
         def decorate(function: Command) -> Command:
-            parameters = _parameters(function)
+            command, parameters = f"{self._name}.{function.__name__}", _parameters(function)
+            parsers = arguments.parsers_of({parameter.name: parameter.annotation for parameter in parameters})
             vars(function)["__signature__"] = inspect.Signature(parameters)
 
             @functools.wraps(function)
@@ -81,13 +81,16 @@ class Runner:
                 try:
                     arguments.refuse_private_keys(positional, keywords)
                     self._refresh(keywords.get("saltenv"))
+                    typed = self._command_line(function.__name__, positional, keywords)
+                    if typed:
+                        arguments.refuse_stray_words(command, parsers, typed)
+                    else:
+                        optional = [own.name for own in parameters[: len(positional)] if own.default is not own.empty]
+                        arguments.refuse_unordered(parsers, optional, keywords)
                     if by_position is not None:
                         arguments.refuse_unnamed([parameter.name for parameter in parameters[:by_position]], positional)
-                    typed = self._command_line(function.__name__, positional, keywords)
-                    for doubt in arguments.doubts(function, typed) if typed else ():
-                        self.show(masking.without_private_key(doubt), aside=True)
                     values = arguments.bind(function, positional, keywords, extra, typed)
-                    with origin.noted(f"{self._name}.{function.__name__}", values, self._opts, self._salt_user):
+                    with origin.noted(command, values, self._opts, self._salt_user):
                         return function(**values)
                 except _Outdated as outdated:
                     return self._restart(function.__name__, positional, keywords, str(outdated))

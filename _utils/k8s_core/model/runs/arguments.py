@@ -13,7 +13,7 @@ import itertools
 import re
 import shlex
 import urllib.parse
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any, NamedTuple, get_args
 
@@ -23,16 +23,19 @@ from k8s_core.errors import ConfigError, suppress
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar import node_values
 from k8s_core.model.config.grammar import values as kinds
-from k8s_core.model.config.grammar.kinds import Invalid
+from k8s_core.model.config.grammar.kinds import Invalid, outline
 from k8s_core.model.config.parse import spellings
 from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import TABLE, override
+from k8s_core.model.util import globs
 
 Parser = Callable[[Any], Any]
 DATE = re.compile(
     r"(\d{4})(?:[-/]?(\d\d)(?:[-/]?(\d\d)(?:[T ](\d\d)(?::?(\d\d)(?::?(\d\d))?)?(?:Z|([+-]\d\d):?(\d\d))?)?)?)?", re.ASCII
 )
 WORD = re.compile(r"[\w*?,][\w*?,.:@\[\]-]*")  # matches names, but no inline pillar, which may have secrets
+SECRET = ("pillar", "identity")  # no message shows the values of these arguments
+NO_NAMES = ("none", "null", "and", "or", "not", *kinds.BOOLEANS)  # other values, and the operators of compound targets
 
 
 boolean: Parser = replace(kinds.switch, expected="True or False")
@@ -100,7 +103,7 @@ def plan(value: object) -> str:
 
 def _list_of(parser: Parser) -> Parser:
     def parse(value: object) -> list[str]:
-        items = re.split(r"\s*,\s*", value) if isinstance(value, str) else listed(value)
+        items = re.split(r"\s*,\s*", value.strip()) if isinstance(value, str) else listed(value)
         if not items or not all(isinstance(item, (str, int, float)) and item != "" for item in items):
             raise ValueError("a name, or a list of names")
         return [*map(parser, items)]
@@ -108,13 +111,48 @@ def _list_of(parser: Parser) -> Parser:
     return parse
 
 
-def _check(value: object) -> str:
-    """Parse an entry for ``rollout:ignore``. It keeps its spelling, because printed commands repeat it."""
-    override.function(str(value))
-    return str(value)
+def names(value: object) -> list[str]:
+    """Parse a list of names or globs. Unlike a group in ``exact_names``, none of them can contain a space."""
+    items = _list_of(known_name)(value)
+    words = " ".join(items).split()
+    if len(words) > len(items) and all(map(_is_name, words)):
+        raise Invalid(f"a space does not separate names. Write {_joined(words)} with commas")
+    if not all(map(globs.is_supported, items)):
+        raise Invalid(f"{outline(value)} is not a list of names or globs. {globs.ADVICE}")
+    return items
 
 
-names, exact_names, checks = _list_of(known_name), _list_of(exact_name), _list_of(_check)
+def checks(value: object) -> list[str]:
+    """Parse entries for ``rollout:ignore``. They keep their spelling, because printed commands repeat them."""
+    items = _list_of(str)(value)
+    words = _with_checks(" ".join(items).split())
+    if words != items and all(map(_is_check, words)):
+        raise Invalid(f"each node needs its check, and a space separates nothing. Write {_joined(words)} with commas")
+    for item in items:
+        override.function(item)
+    return items
+
+
+def _is_check(word: str) -> bool:
+    with suppress(ValueError):
+        return bool(override.function(word))
+    return False
+
+
+def _with_checks(words: Sequence[str]) -> list[str]:
+    """Return the entries that a list such as drain:w1,w2 stands for."""
+    entries, prefix = [], ""
+    for word in words:
+        check, colon, _ = word.partition(":")
+        if colon or _is_check(word):
+            prefix = f"{check}:" if colon else ""
+            entries.append(word)
+        else:
+            entries.append(prefix + word)
+    return entries
+
+
+exact_names = _list_of(exact_name)
 LISTS = (names, exact_names, checks)
 NAMING = (known_name, exact_name, *LISTS)
 
@@ -258,12 +296,17 @@ def parse(parsers: Mapping[str, Parser], values: Mapping[str, Any]) -> dict[str,
         except Invalid as exc:
             errors.append(f"{name}: {exc}.")
         except ValueError as exc:
-            may_be_secret = isinstance(value, (dict, list)) or name in ("pillar", "identity")
+            may_be_secret = isinstance(value, (dict, list)) or name in SECRET
             actual = "" if may_be_secret else f", got {value!r}"
             errors.append(f"{name}: expected {exc}{actual}.")
     if errors:
         raise ConfigError(errors)
     return parsed
+
+
+def parsers_of(annotations: Mapping[str, Any]) -> dict[str, Parser]:
+    """Return the parser that each argument's type carries."""
+    return {name: annotation.__metadata__[0] for name, annotation in annotations.items()}
 
 
 def bind(
@@ -285,7 +328,7 @@ def bind(
     declared = inspect.signature(function).parameters
     parameters = {name: parameter for name, parameter in declared.items() if parameter.kind is not parameter.VAR_KEYWORD}
     annotations = {name: parameter.annotation for name, parameter in parameters.items()} | dict(extra or {})
-    parsers = {name: annotation.__metadata__[0] for name, annotation in annotations.items()}
+    parsers = parsers_of(annotations)
     if typed:
         _refuse_repeated(typed, parsers)
     _refuse_spaces([*parameters], typed.positional if typed else [*map(str, positional)], parsers)
@@ -312,20 +355,69 @@ def bind(
     return parse(parsers, values)
 
 
-def doubts(function: Callable[..., Any], typed: Typed) -> Iterator[str]:
+def refuse_stray_words(command: str, parsers: Mapping[str, Parser], typed: Typed) -> None:
     """
-    Yield a warning for each list that is followed by bare words, as in ``remove=w1 w2``.
+    Raise ConfigError if a word without a name follows a list, as in ``skip=w1 w2``.
 
-    Salt passes such words as positional arguments, and not as part of the list.
+    Salt passes that word as the first argument, which may choose the machines that the command acts on.
     """
-    parameters = inspect.signature(function).parameters
-    required = [name for name in parameters if parameters[name].default is inspect.Parameter.empty and name not in typed.keywords]
-    for index, (name, value) in enumerate(typed.words):
-        is_list = name in parameters and parameters[name].annotation.__metadata__[0] in LISTS
-        if is_list and len(typed.positional) > len(required):
-            rest = [word for _, word in itertools.takewhile(lambda pair: not pair[0], typed.words[index + 1 :])]
-            if rest and all(map(_is_name, [value, *rest])):
-                yield f"{name}: a space ends this list. If {rest[0]} belongs to it, write {name}={_joined([value, *rest])}"
+    groups: list[tuple[str, list[str]]] = []
+    for name, word in typed.words:
+        if not name and groups and parsers.get(groups[-1][0]) in LISTS:
+            groups[-1][1].append(word)
+        else:
+            groups.append((name, [word]))
+    split = {name: words for name, words in groups if len(words) > 1}
+    if not split:
+        return
+    refuse_private_keys([word for name, word in typed.words if name != "pillar"], {})  # Salt drops a repeated keyword
+    first = next(iter(split))
+    error = f"{first}: a space ends this list, but a word follows it. Put any other argument before {first}=, or give its name."
+    if not all(_is_name(word) for words in split.values() for word in words if word):
+        raise ConfigError([f"{error} In a list, use commas without spaces."])
+    line = " ".join(_corrected(name, words, parsers.get(name)) for name, words in groups)
+    raise ConfigError([f"{error} In a list, use commas without spaces: salt-run {command} {line}"])
+
+
+def _corrected(name: str, words: Sequence[str], parser: Parser | None) -> str:
+    """Return one argument of a command line, with the words of a list joined. A value that may be a secret is left out."""
+    if parser in LISTS:
+        value = _joined(_with_checks(_items(words)) if parser is checks else words)
+    elif name in SECRET or words[0].startswith("{"):
+        value = "…"
+    else:
+        value = shlex.quote(words[0])
+    return f"{name}={value}" if name else value
+
+
+def refuse_unordered(parsers: Mapping[str, Parser], optional: Sequence[str], keywords: Mapping[str, Any]) -> None:
+    """
+    Raise ConfigError if ``optional`` arguments come by position in a call that also names a list.
+
+    Only salt-run tells the order of the words. In other calls, such an argument may be the rest of the list.
+    """
+    lists = [name for name, value in keywords.items() if parsers.get(name) in LISTS and value is not None]
+    if optional and lists:
+        raise ConfigError([
+            f"{optional[0]}: given by position, so it may have been meant as a part of {lists[0]}. Write {optional[0]}=VALUE, "
+            "and a list with commas and without spaces."
+        ])  # fmt: skip
+
+
+def refuse_stray_keys(pillar: Mapping[str, Any], parsers: Mapping[str, Parser]) -> None:
+    """Raise ConfigError if YAML has made a key without a value of an argument, as it does in {skip: w1,w2} and {skip:w1}."""
+    keys, errors = [*pillar], []
+    strays = [key for key in keys if pillar[key] is None and key not in parsers and not str(key).startswith(PILLAR)]
+    for index, name in enumerate(keys):
+        rest = [*itertools.takewhile(strays.__contains__, keys[index + 1 :])]
+        if rest and parsers.get(name) in LISTS and isinstance(pillar[name], str):
+            example = outline([pillar[name], *rest])
+            errors.append(f"{name}: between braces, a comma ends the value. Write a list: {name}: {example}")
+    for name in (re.split("[:=]", str(key))[0] for key in strays):
+        if name in parsers:
+            errors.append(f"{name}: YAML reads this as a key without a value. Write {name}: VALUE, with a colon and a space.")
+    if errors:
+        raise ConfigError(errors)
 
 
 def _refuse_repeated(typed: Typed, parsers: Mapping[str, Parser]) -> None:
@@ -359,11 +451,15 @@ def _refuse_spaces(order: Sequence[str], words: Sequence[str], parsers: Mapping[
 
 def _is_name(word: str) -> bool:
     """Tell whether a word of a command line looks like names, and not like another kind of value."""
-    return bool(WORD.fullmatch(word)) and not word.isdigit() and word.lower() not in ("none", "null", *kinds.BOOLEANS)
+    return bool(WORD.fullmatch(word)) and not word.isdigit() and word.lower() not in NO_NAMES
+
+
+def _items(words: Sequence[str]) -> list[str]:
+    return [name for word in words for name in word.split(",") if name]
 
 
 def _joined(words: Sequence[str]) -> str:
-    return shlex.quote(",".join(name for word in words for name in word.split(",") if name))
+    return shlex.quote(",".join(_items(words)))
 
 
 def _as_typed(value: Any, word: str, annotation: Any) -> Any:
@@ -375,6 +471,8 @@ def _as_typed(value: Any, word: str, annotation: Any) -> Any:
         return value
     if isinstance(value, list):
         return yaml.load(word, yaml.BaseLoader)  # noqa: S506 (it makes only strings, lists and dictionaries)
+    if parser in LISTS and isinstance(value, str) and word.startswith("!"):  # YAML takes "! w1" for w1 with a tag
+        return word
     return word if isinstance(value, (int, float)) or value is None and parser in NAMING else value
 
 

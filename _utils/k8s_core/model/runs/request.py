@@ -10,6 +10,7 @@ from k8s_core.errors import ConfigError, suppress
 from k8s_core.model.backups.resources import Selection
 from k8s_core.model.config.grammar.values import address
 from k8s_core.model.config.parse.clusters import CLUSTER
+from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.runs import arguments
 
@@ -216,6 +217,23 @@ def meant_for(workflow: str, pillar: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in pillar.items() if takes_them or name not in WAVE_ARGUMENTS}
 
 
+def refuse_unread(workflow: str, pillar: Mapping[str, Any], reads_reboot: bool) -> None:
+    """
+    Raise ConfigError if ``pillar={...}`` limits a run in a way that would be lost, so that the run reached more machines.
+
+    ``reads_reboot`` says whether the caller takes the key ``kubernetes_controller_reboot``, as an orchestration does.
+    """
+    arguments.refuse_stray_keys(pillar, ARGUMENTS)
+    if workflow != Workflow.REBOOT:
+        return
+    key = f"{PILLAR}_reboot"
+    unread = [name for name in ("nodes", "if_required") if name in pillar]
+    if reads_reboot and (unread := [name for name in unread if value_at(pillar, key, name) is None]):
+        raise ConfigError([f"pillar: a reboot does not read {name} at the top. Write it below {key}." for name in unread])
+    if not reads_reboot and (unread or key in pillar):
+        raise ConfigError([f"pillar: this command does not read {(unread or [key])[0]} there. Pass arguments as in nodes=w1,w2."])
+
+
 def parse_reboot(options: object) -> dict[str, Any]:
     """Return the fields of a request for the options of a reboot. Raises ConfigError."""
     parsers = {"nodes": arguments.names, "if_required": arguments.boolean, "sls": arguments.names, "timeout_s": arguments.SECONDS}
@@ -247,7 +265,10 @@ def parse_cluster(name: object) -> str | None:
 def _parse_options(key: str, parsers: Mapping[str, arguments.Parser], options: object) -> dict[str, Any]:
     if not isinstance(options, Mapping):
         raise ConfigError([f"{PILLAR}_{key}: expected a dictionary of {', '.join(parsers)}."])
-    return arguments.parse(parsers, {name: value for name, value in options.items() if value not in (None, "")})
+    arguments.refuse_stray_keys(options, parsers)
+    # An empty list of names is left to its parser, which refuses it: without `nodes`, all machines are rebooted.
+    given = {name: value for name, value in options.items() if value != "" or parsers.get(name) in arguments.LISTS}
+    return arguments.parse(parsers, {name: value for name, value in given.items() if value is not None})
 
 
 def passed(merged: Mapping[str, Any], stored: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:

@@ -435,12 +435,91 @@ def test_list_without_commas_is_refused_with_the_right_form(salt_run, line, advi
 
 
 @pytest.mark.parametrize(
-    ("line", "advice"),
-    [("deploy remove=w1 w2", "remove=w1,w2"), ("reboot nodes=w1 w2", "nodes=w1,w2"), ("extract f kind=pv cm", "kind=pv,cm")],
+    ("line", "corrected"),
+    [
+        ("reboot skip=w1 w2 confirm=True", "reboot skip=w1,w2 confirm=True"),
+        ("reboot skip=w1, w2 confirm=True", "reboot skip=w1,w2 confirm=True"),
+        ("reboot skip=w1 , w2 ,w3", "reboot skip=w1,w2,w3"),
+        ("reboot skip= w1", "reboot skip=w1"),
+        ("reboot 'w*' skip=w1 'db-*'", "reboot 'w*' skip='w1,db-*'"),
+        ("reboot nodes=w1 w2 sls=patch kernel", "reboot nodes=w1,w2 sls=patch,kernel"),
+        ("reboot ignore=drain:w1 w2", "reboot ignore=drain:w1,drain:w2"),
+        ("reboot ignore=drain:w1, w2 lock", "reboot ignore=drain:w1,drain:w2,lock"),
+        ("deploy prod remove=w1 w2 w3", "deploy prod remove=w1,w2,w3"),
+        ("plan skip=w1 w2", "plan skip=w1,w2"),
+        ("evict ignore=drain:w1 w2 confirm=True minion=w1", "evict ignore=drain:w1,drain:w2 confirm=True minion=w1"),
+        ("rotate_ca authority=etcd signer", "rotate_ca authority=etcd,signer"),
+        ("kubeconfig alice groups=dev ops", "kubeconfig alice groups=dev,ops"),
+        ("extract f kind=pv cm", "extract f kind=pv,cm"),
+    ],
 )
-def test_word_after_a_named_list_is_pointed_out(salt_run, capsys, line, advice):
-    salt_run(line)
-    assert advice in "".join(capsys.readouterr())
+def test_word_after_a_list_is_refused_with_a_command_that_works(salt_run, line, corrected):
+    error, _ = salt_run(line)["error"].splitlines()
+    assert error.endswith(f": salt-run k8s_rollout.{corrected}")
+    assert "workflow" in salt_run(corrected)
+
+
+@pytest.mark.parametrize("is_typed", [True, False])
+def test_no_list_of_any_command_loses_a_word_to_another_argument(salt_run, runner, is_typed):
+    functions = [f for f in vars(runner).values() if inspect.isfunction(f) and "__signature__" in vars(f)]
+    required = {"rotate_ca": "etcd", "evict": "c1", "worker": "w1 10.8.0.201", "kubeconfig": "alice", "extract": "/etcd.db"}
+    lines = [
+        f"{function.__name__} {required.get(function.__name__, '')} {name}=lock {word}"
+        for function in functions
+        for name, parameter in inspect.signature(function).parameters.items()
+        if name != "options" and parameter.annotation.__metadata__[0] in arguments.LISTS
+        for word in ("w2", "True", "7")
+    ]
+    assert len(lines) > 90
+    assert [line for line in lines if "commas" not in salt_run(line, is_typed).get("error", "")] == []
+
+
+@pytest.mark.parametrize("is_typed", [True, False])
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        *((f"'{name}=w1 w2'", "w1,w2") for name in ("skip", "nodes", "sls")),
+        ("'skip=w1 w2, w3'", "w1,w2,w3"),
+        ("'skip=[w1 w2]'", "w1,w2"),
+        ("ignore=drain:w1,w2", "drain:w1,drain:w2"),
+        ("'ignore=lock drain:w1 w2'", "lock,drain:w1,drain:w2"),
+    ],
+)
+def test_list_in_one_word_needs_its_commas(salt_run, words, advice, is_typed):
+    assert f"Write {advice} with commas" in salt_run(f"reboot {words}", is_typed)["error"]
+
+
+@pytest.mark.parametrize("argument", ["reboot skip=", "reboot nodes=", "deploy remove=", "deploy ignore=drain:"])
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        *("w[1:3]", "w[01-12]", "w[1-12]", "w[1..3]", "w[1,3]", "w[1-3,5]", "w[1", "w{1..3}", "w{1,3}", "w1..w3"),
+        *("!w1", "! w1", "w[!1]", "w[^1]", "G@role:db", "L@w1,w2", "E@w.*", "not w1", "w* and not w1", "w1 - w3"),
+    ],
+)
+def test_range_or_target_of_another_tool_is_refused(salt_run, argument, pattern):
+    result = salt_run(argument + shlex.quote(pattern))
+    assert result["retcode"] == 1
+    assert "compound targets" in result["error"] or (" " in pattern and "ignore" in argument)
+
+
+@pytest.mark.parametrize("pattern", ["*", "w?", "w[13]", "w[1-3]", "w0[1-9]", "[a-z0-9]*.example.com", "w1-w3", "k8s_w@site"])
+def test_name_or_glob_passes(salt_run, pattern):
+    assert salt_run(f"reboot 'skip={pattern}'")["skip"] == [pattern]
+
+
+@pytest.mark.parametrize(
+    ("pillar", "words"),
+    [
+        ("{skip: w1,w2}", "skip: ['w1', 'w2']"),
+        ("{skip:w1}", "skip: VALUE"),
+        ("{skip=w1}", "skip: VALUE"),
+        ("{nodes: w1}", "does not read nodes"),
+        ("{kubernetes_controller_reboot: {nodes: w1}}", "does not read kubernetes_controller_reboot"),
+    ],
+)
+def test_limit_in_the_pillar_is_not_lost(salt_run, pillar, words):
+    assert words in salt_run(f"reboot confirm=True 'pillar={pillar}'")["error"]
 
 
 @pytest.mark.parametrize(
@@ -449,7 +528,9 @@ def test_word_after_a_named_list_is_pointed_out(salt_run, capsys, line, advice):
         "reboot w1 yes",
         "reboot '*'",
         "deploy test=True test=True",
-        "kubeconfig groups=a bob",
+        "kubeconfig bob 'groups=Domain Admins'",
+        "reboot w1 skip=w2 confirm=True",
+        "deploy 'pillar={skip: [w1], site: null}'",
         "kubeconfig bob a 7d",
         "extract f a cm b",
     ],
@@ -459,7 +540,13 @@ def test_correct_list_gets_no_advice(salt_run, capsys, line):
     assert "".join(capsys.readouterr()) == ""
 
 
-@pytest.mark.parametrize("words", [f"nodes={AGE_KEY} w2 nodes=w1", "pillar='{a: QQQQ}' pillar='{b: 1}'", "w1 w2 '{a: QQQQ}'"])
+@pytest.mark.parametrize(
+    "words",
+    [
+        *(f"nodes={AGE_KEY} w2 nodes=w1", "pillar='{a: QQQQ}' pillar='{b: 1}'", "w1 w2 '{a: QQQQ}'"),
+        *("skip=w1 '{a: QQQQ}'", "skip=w1 w2 pillar='{a: QQQQ}'", "'{a: QQQQ}' skip=w1 w2", "skip=w1 w2 pilar='{a: QQQQ}'"),
+    ],
+)
 def test_advice_shows_no_secret(salt_run, capsys, words):
     assert "QQQQ" not in f"{salt_run(f'reboot {words}')['error']}{capsys.readouterr()}"
 

@@ -7,6 +7,7 @@ from typing import Any
 from k8s_core.model.config import masking
 from k8s_core.model.config.grammar import kinds, values
 from k8s_core.model.config.grammar.kinds import Invalid, Json, Many, Place, Scalar, Section, Table, TableEntry, nullable, outline
+from k8s_core.model.util import globs
 
 HOST = r"(?:[a-z0-9](?:[a-z0-9.-]{0,200}[a-z0-9])?|\[[0-9a-f:]{2,39}\])(?::[0-9]{1,5})?"
 # In an image's name, any other first word is an account of Docker Hub.
@@ -126,6 +127,8 @@ def for_nodes(check: Scalar, limitable: tuple[str, ...]) -> Scalar:
             raise Invalid(f"{word} cannot be limited to nodes. Write {word} alone. Only these can: {', '.join(limitable)}")
         if not re.fullmatch(NODE, node):
             raise Invalid(f"expected a Node's name, a minion ID or a glob after {name}:, found {outline(node)}")
+        if not globs.is_supported(node):
+            raise Invalid(f"{outline(node)} is neither a name nor a glob. {globs.ADVICE}")
         return f"{name}:{node}"
 
     limited = {"pattern": f"^({'|'.join(limitable)}):{NODE}$"}
