@@ -7,7 +7,6 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.cluster import (
-    canary,
     conditions,
     csr,
     dns_server,
@@ -18,6 +17,7 @@ from k8s_core.machine.cluster import (
     policies,
     probes,
     review,
+    test_pod,
     usage,
     workloads,
 )
@@ -91,9 +91,9 @@ delete_stale_pods = offer_with(_running, workloads.delete_stale)
 unmet = offer_with(_running, conditions.unmet)
 
 # The gate of a node
-observe = offer_with(_running, canary.observe)
-test_pod_error = offer_with(_running, canary.refusal)
-delete_test_pods = offer_with(_running, canary.delete_all)
+observe = offer_with(_running, test_pod.observe)
+test_pod_error = offer_with(_running, test_pod.refusal)
+delete_test_pods = offer_with(_running, test_pod.delete)
 dns_service = offer_with(_running, probes.dns)
 restricted = offer_with(_running, policies.restricted)
 

@@ -9,6 +9,7 @@ import pytest
 
 from k8s_core.machine.kubelet import pod_namespaces, traffic
 from k8s_core.model.nodes import traffic as model
+from k8s_core.model.nodes.check import failed
 from k8s_core.system import confined, lookup, packets, salt_minion
 
 # The networks of the first pod, between the nodes, and of the second pod. The host 1 is nearer to the first pod.
@@ -50,7 +51,7 @@ class Chain:
     def failures(self, families=(4,)):
         peer = {"node": "far", "namespace": "kube-system", "addresses": [address(family, 2, 2) for family in families]}
         trips = traffic.of_test_pod(None, {"pod": "uid", "service": address(families[0], 2, 2), "peers": [peer]})
-        return {check: error for check, error in model.results({"near": trips})["near"].items() if error}
+        return failed(model.results({"near": trips})["near"])
 
 
 def write_setting(name, value):

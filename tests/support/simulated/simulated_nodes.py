@@ -455,9 +455,9 @@ class Nodes:
             observation["policies"] = None if witnesses is None else policies
         return result
 
-    def delete_test_pods(self, _):
-        for machine in self.cluster.machines.values():
-            machine.kubelet.keeps_test_pod = False
+    def delete_test_pods(self, _, uids):
+        for uid in uids:
+            self.kubelet(uid.removeprefix("test-")).keeps_test_pod = False
         return {}
 
     def dns_service(self, _, address):
@@ -480,7 +480,8 @@ class Nodes:
         pods = {pod["metadata"]["uid"]: node_gate.summarize(pod, 0) for pod in self._pods(name)}
         pods = {key: pod | {"containers": [node["boot_id"]]} for key, pod in pods.items() if pod}
         checks = node_health.of_object(node) | checks
-        started = {"uid": "test", "addresses": [f"10.200.{own.pod_range}.2"]} if checks.get(node_health.NEW_POD) == "" else None
+        started = {"uid": f"test-{name}", "addresses": [f"10.200.{own.pod_range}.2"]}
+        started = started if checks.get(node_health.NEW_POD) == "" else None
         facts = {"checks": checks, "skipped": skipped, "test_pod": started, "pods": pods, "workloads": self.readiness(None, ())}
         return node_gate.blank(node) | facts | {"skip_cause": cause}
 

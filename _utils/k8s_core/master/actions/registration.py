@@ -1,7 +1,7 @@
 """This module sets the labels and taints of Nodes, and lets pods onto a new Node once a test pod has worked there."""
 
 import collections
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
@@ -10,13 +10,14 @@ from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import drain, gate
+from k8s_core.master.roll import gate
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import Marks
-from k8s_core.model.nodes import node_gate, node_health, node_reports, traffic
+from k8s_core.model.nodes import check, node_gate, node_health, node_reports, traffic
+from k8s_core.model.nodes.check import CheckResult, Failed, NotChecked, Passed
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import Observation
-from k8s_core.model.nodes.node_health import CHECKS, Impact
+from k8s_core.model.nodes.node_health import CHECKS, NAMES, POD_TRAFFIC, Impact
 from k8s_core.model.objects.outcome import FileReports
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
@@ -79,79 +80,26 @@ class Admit(Step):
         objects = jobs.listed(run, names)
         for node in self.members:
             node.api = objects.get(node.name)
-        members, obstacles = [node for node in self.members if node.api], dict[str, str]()
-        if any(node.is_ready for node in run.nodes):
-            # The labels are set before the test, because DaemonSets may select nodes by label.
-            mark(run, declared(members), {node.name: UNTESTED for node in members if node.is_uninitialized})
-            if dual_stack := [node.name for node in members if _may_have_gained_family(run, node)]:
-                _delete_stale_pods(run, dual_stack, ())
-            obstacles = self._wait(run, members)
-        else:
-            obstacles = {
-                node.name: node.api["message"] for node in members if node.api and not node_reports.lacks_only_network(node.api)
-            }
+        members = [node for node in self.members if node.api]
+        obstacles = _test(run, members)
         ignored = {name: obstacles.pop(name) for name in [*obstacles] if ignores(run, "node-gate", run.nodes[name])}
         run.warnings += by_reason({name: f"{error}. That is ignored, as requested." for name, error in ignored.items()})
         mark(run, declared(members), obstacles)
         waiting = [node.name for node in members if node.api and node_reports.lacks_only_network(node.api)]
         if waiting and not run.has(FileReports):  # a file may yet bring one
             run.warnings.append(f"{some(waiting)}: NotReady until a pod network runs there. See docs/workers.md.")
-        if not obstacles:
-            return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))
+        if obstacles:
+            return self._keep_out(run, obstacles)
+        return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))
+
+    def _keep_out(self, run: Run, obstacles: Mapping[str, str]) -> Result:
         advice = f"It keeps the taint {node_schema.UNINITIALIZED}, and takes no pods. {override(run, 'node-gate', obstacles)}"
         if self.is_required:
             aside.add(run, {name: f"{error.rstrip('.')}. {advice}" for name, error in obstacles.items()})
             return Result(f"{some(obstacles)} cannot run pods.")
-        text = "\n".join(
-            [*(f"{line.rstrip('.')}." for line in by_reason(obstacles)), advice, f"  Next: {command(run.request, 'deploy')}"]
-        )
+        lines = [*(f"{line.rstrip('.')}." for line in by_reason(obstacles)), advice, f"  Next: {command(run.request, 'deploy')}"]
         run.stranded |= obstacles
-        return Result(SEE_WARNING, warnings=[text], pending=f"has left {some(obstacles)} tainted")
-
-    def _wait(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
-        """
-        Wait until the nodes can run pods, and return the obstacle of each node that still cannot.
-
-        A node that only lacks a pod network, and has no failing pod, is left out: the pod network may be waiting for the removal
-        of the taint.
-        """
-        if not members:
-            return {}
-        deadline, clearings = Deadline(run.config["worker"]["ready_timeout_s"], run.stop_if_requested), collections.Counter[str]()
-        obstacles, observations = dict[str, str](), dict[str, Observation]()
-        for _ in deadline.attempts(lambda _: CLEARING_S if any(clearings.values()) else drain.POLL_S):
-            reports = gate.vitals(run, members)
-            testing = [
-                name
-                for name, report in reports.items()
-                if not _stale(run.nodes[name], report["pod_ranges"]) or clearings[name] >= CLEARINGS
-            ]
-            sends = not all(ignores(run, "node-gate", node) for node in members)
-            observations = gate.observe(run, reports, testing, deadline.left_s, {}, sends)
-            remarks = {name: _tolerate(run, observation) for name, observation in observations.items()}
-            obstacles = {name: _obstacle(observation) for name, observation in observations.items()}
-            for name, report in gate.vitals(run, members).items():  # the test pod itself may have got a former address
-                if (ranges := _stale(run.nodes[name], report["pod_ranges"])) and clearings[name] < CLEARINGS:
-                    _clear_network(run, run.nodes[name], ranges)
-                    clearings[name] += 1
-                    obstacles[name] = f"its pod network still uses {', '.join(ranges)}, which is not the range of its Node"
-                elif ranges and (owner := _owner(run, ranges)):  # other ranges may be a static configuration
-                    obstacles[name] = f"its pod network uses {', '.join(ranges)}, which belongs to {owner}. Reboot the machine"
-                elif name not in testing:
-                    obstacles[name] = UNTESTED
-            for name, observation in observations.items():
-                if not obstacles[name]:
-                    run.warnings += [f"{name}: not checked: {text}." for text in _gaps(observation)]
-                    run.warnings += [f"{name}: {text}." for text in remarks[name]]
-            members = [node for node in members if obstacles.get(node.name)]
-            if not members:
-                break
-        idle = {
-            name
-            for name, observation in observations.items()
-            if node_reports.lacks_only_network(observation["node"]) and not _failing_pod(observation)
-        }
-        return {node.name: obstacles[node.name] for node in members if node.name not in idle}
+        return Result(SEE_WARNING, warnings=["\n".join(lines)], pending=f"has left {some(obstacles)} tainted")
 
 
 @dataclass(frozen=True)
@@ -167,7 +115,7 @@ class CheckReconnected(Step):
 
     def execute(self, run: Run) -> Result:
         obstacles = {node.name: "" for node in self.members if node.name not in run.stranded}
-        for _ in run.deadline(gate.TEST_POD_S).attempts(drain.POLL_S) if obstacles else ():
+        for _ in run.deadline(gate.TEST_POD_S).attempts(gate.POLL_S) if obstacles else ():
             try:
                 observations = gate.observe(run, gate.vitals(run, [run.nodes[name] for name in obstacles]), obstacles, 0, {})
             except FormulaError as exc:
@@ -185,35 +133,90 @@ class CheckReconnected(Step):
         return Result("Passed.")
 
 
-def _tolerate(run: Run, observation: Observation) -> list[str]:
-    """Take the failures of traffic that are no obstacle out of an observation, and return those that deserve a warning."""
-    passed = {check for node in run.nodes for check in node.testimony.passed}
-    errors = traffic.tolerated(observation["checks"], passed, observation["policies"])
-    if run.config["flannel"]["managed"] and observation["policies"] == traffic.NO_POLICIES:  # then no such loss is normal
-        errors = {check: error for check, error in errors.items() if check not in traffic.BETWEEN_PODS}
-    observation["checks"] = {check: error for check, error in observation["checks"].items() if check not in errors}
-    observation["skipped"].pop(node_health.POD_TRAFFIC, None)  # the first node of a cluster has no witness
-    errors.pop(node_health.NAMES, None)  # nor a DNS server
-    return [*node_health.roots(errors).values()] if observation["policies"] == traffic.NO_POLICIES else []
+def _test(run: Run, members: Sequence[Node]) -> dict[str, str]:
+    """Wait until new nodes can run pods, and return the obstacle of each node that still cannot."""
+    if not (members and any(node.is_ready for node in run.nodes)):  # no pod can start yet
+        return {node.name: node.api["message"] for node in members if node.api and not node_reports.lacks_only_network(node.api)}
+    # The labels are set before the test, because DaemonSets may select nodes by label.
+    mark(run, declared(members), {node.name: UNTESTED for node in members if node.is_uninitialized})
+    if dual_stack := [node.name for node in members if _may_have_gained_family(run, node)]:
+        _delete_stale_pods(run, dual_stack, ())
+    deadline, clearings = Deadline(run.config["worker"]["ready_timeout_s"], run.stop_if_requested), collections.Counter[str]()
+    for _ in deadline.attempts(lambda _: CLEARING_S if clearings else gate.POLL_S):
+        results = _attempt(run, members, clearings, deadline.left_s)
+        if not (members := [run.nodes[name] for name, result in results.items() if not isinstance(result, Passed)]):
+            break
+    return check.failed(results)
+
+
+def _attempt(run: Run, members: Sequence[Node], clearings: collections.Counter[str], timeout_s: float) -> dict[str, CheckResult]:
+    """
+    Try the nodes with a test pod once, and return the result by node. ``clearings`` counts how often each network was cleared.
+
+    A node that only lacks a pod network, and has no failing pod, is not checked: that network may be waiting for the removal of
+    the taint.
+    """
+    reports = gate.vitals(run, members)
+    untested = [name for name in reports if _stale(run.nodes[name], reports[name]["pod_ranges"]) and clearings[name] < CLEARINGS]
+    sends = not all(ignores(run, "node-gate", node) for node in members)
+    observations = gate.observe(run, reports, reports.keys() - untested, timeout_s, {}, sends)
+    reports = gate.vitals(run, members)  # the test pod itself may have got a former address
+    results: dict[str, CheckResult] = {}
+    for name, observation in observations.items():
+        tolerated = _tolerated(run, observation)
+        obstacle = _mend_range(run, run.nodes[name], reports[name]["pod_ranges"], clearings)
+        obstacle = obstacle or (UNTESTED if name in untested else _obstacle(observation, tolerated))
+        if not obstacle:
+            results[name] = Passed()
+            run.warnings += [f"{name}: {text}." for text in _remarks(observation, tolerated)]
+        elif node_reports.lacks_only_network(observation["node"]) and not _failing_pod(observation):
+            results[name] = NotChecked(obstacle)
+        else:
+            results[name] = Failed(obstacle)
+    return results
+
+
+def _tolerated(run: Run, observation: Observation) -> dict[str, str]:
+    has_flannel = run.config["flannel"]["managed"]
+    return traffic.tolerated(observation["results"], run.nodes.witnesses.passed, observation["policies"], has_flannel)
+
+
+def _obstacle(observation: Observation, tolerated: Collection[str] = ()) -> str:
+    """Return the first reason why a node cannot run pods; "" if there is none."""
+    if node_reports.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
+        return f"it has no pod network, and its pod {pod} does not start"
+    # Kubernetes itself keeps pods away for the conditions of a Node. A sandbox is enough, as its image may not run as a pod.
+    harmless = {*tolerated, *node_health.OF_OBJECT, node_health.NEW_POD} - {node_health.READY}
+    errors = node_health.failures(check.failed(observation["results"]))
+    return next((error for name, error in errors.items() if CHECKS[name].impact >= Impact.UNFIT and name not in harmless), "")
 
 
 def _failing_pod(observation: Observation) -> str:
     return next((f"{pod['name']} ({pod['error']})" for pod in observation["pods"].values() if pod["error"]), "")
 
 
-def _obstacle(observation: Observation) -> str:
-    """Return the first reason why a node cannot run pods; "" if there is none."""
-    if node_reports.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
-        return f"it has no pod network, and its pod {pod} does not start"
-    # Kubernetes itself keeps pods away for the conditions of a Node. A sandbox is enough, as its image may not run as a pod.
-    tolerated = {*node_health.OF_OBJECT, node_health.NEW_POD} - {node_health.READY}
-    errors = node_health.failures(observation["checks"])
-    return next((error for name, error in errors.items() if CHECKS[name].impact >= Impact.UNFIT and name not in tolerated), "")
+def _remarks(observation: Observation, tolerated: Mapping[str, str]) -> Iterator[str]:
+    """Yield what deserves a warning on a new node that can run pods. The first node has neither a witness nor a DNS server."""
+    results = {name: result for name, result in observation["results"].items() if name not in (*tolerated, POD_TRAFFIC)}
+    for text in node_gate.unchecked(node_gate.expecting(), observation | {"results": results, "pods": {}}):
+        yield f"not checked: {text}"
+    if observation["policies"] == traffic.NO_POLICIES:
+        yield from node_health.roots({name: error for name, error in tolerated.items() if name != NAMES}).values()
 
 
-def _gaps(observation: Observation) -> Iterator[str]:
-    """Return the checks that could not be made on a new node."""
-    return node_gate.unchecked(node_gate.baseline(observation), observation | {"pods": {}})
+def _mend_range(run: Run, node: Node, used: Sequence[str], clearings: collections.Counter[str]) -> str:
+    """Clear a pod network that has kept the range of a former Node. Return why the node has to wait; "" if it need not."""
+    if not (ranges := _stale(node, used)):
+        return ""
+    listed = ", ".join(ranges)
+    if clearings[node.name] >= CLEARINGS:
+        owner = _owner(run, ranges)  # a range without an owner may be a static configuration
+        return f"its pod network uses {listed}, which belongs to {owner}. Reboot the machine" if owner else ""
+    run.say(f"{node.name} has another pod range now. Deleting its bridge for {listed}, and the pods that use it.")
+    _delete_stale_pods(run, [node.name], ranges)
+    jobs.tell(run, [node], jobs.QUESTION_S, remote.node.clear_network(ranges))
+    clearings[node.name] += 1
+    return f"its pod network still uses {listed}, which is not the range of its Node"
 
 
 def _stale(node: Node, used: Sequence[str]) -> list[str]:
@@ -233,12 +236,6 @@ def _owner(run: Run, ranges: Sequence[str]) -> str:
     return next(
         (node.name for node in run.nodes for text in ranges if node.api and net.is_within(text, node.api["pod_ranges"])), ""
     )
-
-
-def _clear_network(run: Run, node: Node, ranges: Sequence[str]) -> None:
-    run.say(f"{node.name} has another pod range now. Deleting its bridge for {', '.join(ranges)}, and the pods that use it.")
-    _delete_stale_pods(run, [node.name], ranges)
-    jobs.tell(run, [node], jobs.QUESTION_S, remote.node.clear_network([*ranges]))
 
 
 def _delete_stale_pods(run: Run, names: Sequence[str], ranges: Sequence[str]) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
@@ -44,6 +44,13 @@ def ask(run: Run, call: Call[Value]) -> Value:
                 return replies.results[controller]
             errors[controller] = [replies.errors[controller]]
     raise FormulaError("\n".join(messages.grouped(errors)))
+
+
+def start(run: Run, call: Call[None]) -> None:
+    """Send a call to one controller, and do not wait for it. This is for work that may as well be left undone."""
+    usable = [name for name in run.config["controllers"] if name not in run.cluster.unsynced and name not in run.transport.silent]
+    with suppress(FormulaError):
+        run.transport.ask(usable[:1], call, give_up=lambda: True)
 
 
 def listed(run: Run, names: Sequence[str] | None = None, kubelets: Sequence[str] | None = None) -> dict[str, NodeObject]:

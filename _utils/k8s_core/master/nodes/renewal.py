@@ -17,7 +17,7 @@ from k8s_core.master.pki import workers as shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind
-from k8s_core.model.nodes.node_health import LOGS, has_passed
+from k8s_core.model.nodes.node_health import LOGS
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import pillar_cache
@@ -63,7 +63,7 @@ def _is_outdated(run: Run, node: Node) -> bool:
 
 def _is_reached(node: Node) -> bool:
     """Tell whether the API server has reached a node's kubelet when it last tried."""
-    return bool(node.api and has_passed(node.api["probes"], LOGS))
+    return bool(node.api and node.api["probes"].get(LOGS) == "")
 
 
 @dataclass(frozen=True)

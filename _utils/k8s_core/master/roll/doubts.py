@@ -9,11 +9,12 @@ from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.roll import gate, traffic
 from k8s_core.master.roll.gate import OnTrial
-from k8s_core.model.nodes import hindsight, node_health
+from k8s_core.model.nodes import hindsight, node_gate, node_health
 from k8s_core.model.nodes.hindsight import Ailment, NodeAilments
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import CHECKS, PRESSURE, Impact
 from k8s_core.model.nodes.node_reports import Vitals
+from k8s_core.model.util import grouping
 
 
 @dataclass
@@ -27,7 +28,7 @@ class Doubt:
 
 def find(
     run: Run,
-    turns: Mapping[str, OnTrial],
+    subjects: Mapping[str, OnTrial],
     members: Sequence[Node],
     total: int,
     ailments: Mapping[str, NodeAilments],
@@ -36,44 +37,52 @@ def find(
     """
     Return what has got worse, by node.
 
-    Of ``total`` changed nodes, ``turns`` has those that the API gives reason to look at, and the ``members`` whose machines are
-    asked, because a machine notices a failure sooner.
+    Of ``total`` changed nodes, ``subjects`` has those that the API gives reason to look at, and the ``members`` whose machines
+    are asked, because a machine notices a failure sooner.
     """
+    reports = _reports(run, members)
+    checks = {name: _lost_checks(subject, reports.get(name)) for name, subject in subjects.items()}
+    if 2 * sum(PRESSURE in own for own in checks.values()) < total:  # some node of many is always short of memory
+        checks = {name: [check for check in own if check != PRESSURE] for name, own in checks.items()}
+    pods, exits = _failing_pods(subjects, total, ailments, can_revert), _telling_exits(subjects, reports)
+    doubts = {name: Doubt(checks[name], pods.get(name, []), exits.get(name, {})) for name in subjects}
+    return {name: doubt for name, doubt in doubts.items() if doubt != Doubt()}
+
+
+def _reports(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
+    """Return the reports of the machines that respond. Their checks include what their running pods fail to do."""
     reports = gate.vitals(run, members, sends=True) if members else {}
     reports = {name: report for name, report in reports.items() if report["boot_id"]}
-    _add_traffic(run, reports)
-    result = {name: Doubt(_lost_checks(turn, reports.get(name))) for name, turn in turns.items()}
-    if 2 * sum(PRESSURE in doubt.checks for doubt in result.values()) < total:  # some node of many is always short of memory
-        for doubt in result.values():
-            doubt.checks = [check for check in doubt.checks if check != PRESSURE]
-    exits = {name: counts for name, report in reports.items() if (counts := _new_exits(turns[name], report))}
-    for name, counts in exits.items():
-        result[name].exits = counts if sum(counts.values()) > 1 or 2 * len(exits) >= len(reports) else {}
-    witnesses = {name: turn.trial["baseline"]["pods"] for name, turn in turns.items()}
-    excused = {name: turn.trial["excused"] for name, turn in turns.items()}
-    ailments = {name: own for name, own in ailments.items() if name in turns}
-    for name, pod in hindsight.suspicious(ailments, witnesses, excused, total, can_revert):
-        result[name].pods.append(pod)
-    return {name: doubt for name, doubt in result.items() if doubt != Doubt()}
-
-
-def _add_traffic(run: Run, reports: Mapping[str, Vitals]) -> None:
-    """Add to the reports what the running pods fail to do. That is only a doubt, which the gate's test pod settles."""
-    trips = {name: report.get("traffic") or [] for name, report in reports.items()}
+    trips, errors = {name: report.get("traffic") or [] for name, report in reports.items()}, {}
     if any(trip["error"] for own in trips.values() for trip in own):
-        with suppress(FormulaError):
-            results = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, remote.api.restricted()))
-            for name, report in reports.items():
-                report["checks"] |= results.get(name, {})
+        with suppress(FormulaError):  # this is only a doubt, which the gate's test pod settles
+            errors = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, remote.api.restricted()))
+    return {name: report | {"checks": report["checks"] | errors.get(name, {})} for name, report in reports.items()}
 
 
-def _new_exits(turn: OnTrial, report: Vitals) -> dict[str, int]:
-    """Return by unit how often it has exited since the node's gate."""
-    counts = {unit: report["exits"].get(unit, 0) - turn.trial["exits"].get(unit, 0) for unit in node_health.UNITS}
+def _lost_checks(subject: OnTrial, report: Vitals | None) -> list[str]:
+    assert subject.node.api
+    errors = node_health.of_object(subject.node.api) | (report["checks"] if report else {})
+    return [check for check in node_gate.lost_checks(subject.trial["baseline"], errors) if CHECKS[check].impact > Impact.RISK]
+
+
+def _failing_pods(
+    subjects: Mapping[str, OnTrial], total: int, ailments: Mapping[str, NodeAilments], can_revert: bool
+) -> dict[str, list[Ailment]]:
+    """Return by node the pods whose failure speaks against the change."""
+    ailments = {name: own for name, own in ailments.items() if name in subjects}
+    worked_before = {name: subjects[name].trial["baseline"]["pods"] for name in ailments}
+    failed_before = {name: subjects[name].trial["excused"] for name in ailments}
+    return grouping.by_key(hindsight.suspicious(ailments, worked_before, failed_before, total, can_revert))
+
+
+def _telling_exits(subjects: Mapping[str, OnTrial], reports: Mapping[str, Vitals]) -> dict[str, dict[str, int]]:
+    """Return by node the exits of its units since its gate. A single exit counts only if half of the nodes have had one."""
+    exits = {name: counts for name, report in reports.items() if (counts := _new_exits(subjects[name], report))}
+    is_common = 2 * len(exits) >= len(reports)
+    return {name: counts for name, counts in exits.items() if is_common or sum(counts.values()) > 1}
+
+
+def _new_exits(subject: OnTrial, report: Vitals) -> dict[str, int]:
+    counts = {unit: report["exits"].get(unit, 0) - subject.trial["exits"].get(unit, 0) for unit in node_health.UNITS}
     return {unit: count for unit, count in counts.items() if count > 0}
-
-
-def _lost_checks(turn: OnTrial, report: Vitals | None) -> list[str]:
-    assert turn.node.api
-    errors = node_health.failures(node_health.of_object(turn.node.api) | (report["checks"] if report else {}))
-    return [check for check in errors if check in turn.trial["baseline"]["checks"] and CHECKS[check].impact > Impact.RISK]

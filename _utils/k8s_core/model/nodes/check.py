@@ -1,5 +1,6 @@
 """This module defines the three results that a check of a node can have."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 
@@ -23,3 +24,19 @@ class NotChecked:
 
 
 CheckResult = Passed | Failed | NotChecked
+Results = dict[str, CheckResult]  # by the name of a check. One that nobody has asked for is missing
+
+
+def passed(results: Mapping[str, CheckResult]) -> list[str]:
+    """Return the names of the checks that have passed."""
+    return [name for name, result in results.items() if isinstance(result, Passed)]
+
+
+def failed(results: Mapping[str, CheckResult]) -> dict[str, str]:
+    """Return the reasons of the checks that have failed."""
+    return {name: result.reason for name, result in results.items() if isinstance(result, Failed)}
+
+
+def not_checked(results: Mapping[str, CheckResult]) -> dict[str, str]:
+    """Return the reasons of the checks that could not be made."""
+    return {name: result.reason for name, result in results.items() if isinstance(result, NotChecked)}

@@ -1,5 +1,6 @@
 """This module defines the inventory: every node, as the pillar, the master's files, the API and the node itself describe it."""
 
+import collections
 import enum
 import fnmatch
 import functools
@@ -108,15 +109,6 @@ class Target:
         return machine["failures"].get(node_reports.generation(self.fingerprints(machine)), "")
 
 
-@dataclass
-class Testimony:
-    """Holds how a node has done in this run as a witness, which is the other end of the traffic of test pods."""
-
-    image: str | None = None  # for its test pod; None until the node was asked
-    misses: int = 0  # how often no packets passed
-    passed: set[str] = field(default_factory=set)  # the checks of traffic, also in its own gate
-
-
 @dataclass(eq=False)
 class Node:
     """Joins everything that the master knows about one node."""
@@ -133,7 +125,6 @@ class Node:
     remedy: str = ""  # the command that lets its minion respond, if its Salt key is the cause of the error
     is_unsynced: bool = False  # it lacks this version of the formula, which a test run does not send
     is_skipped: bool = False  # the operator has left it out of this run, so it was not surveyed
-    testimony: Testimony = field(default_factory=Testimony)
 
     @property
     def id(self) -> str:
@@ -239,12 +230,24 @@ class Node:
 
 
 @dataclass
+class Witnesses:
+    """Holds what a run has learned about nodes as witnesses, which are the other end of the traffic of test pods."""
+
+    images: dict[str, str] = field(default_factory=dict)  # for its test pod, by node
+    misses: collections.Counter[str] = field(default_factory=collections.Counter)  # how often no packets passed, by node
+    passed: dict[str, set[str]] = field(default_factory=dict)  # by check of traffic, the nodes on which it has passed
+    # By the pools of the nodes that need witnesses, the candidates with the ranks that they had. The best is the last.
+    rankings: dict[frozenset[str], list[tuple[tuple[int, ...], Node]]] = field(default_factory=dict)
+
+
+@dataclass
 class Inventory:
     """Holds all nodes of a cluster, by the name of their Node."""
 
     nodes: dict[str, Node] = field(default_factory=dict)
     listing_error: str = "the API was not asked"  # "" once the Nodes are listed
     test_pod_error: str | None = None  # why the API refuses the gate's test pod; None until it was asked
+    witnesses: Witnesses = field(default_factory=Witnesses)
 
     def __iter__(self) -> Iterator[Node]:
         return iter(self.nodes.values())

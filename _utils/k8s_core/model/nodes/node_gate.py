@@ -4,9 +4,10 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Literal, TypedDict
 
 from k8s_core.model.config.node_schema import KUBELET, PROXY
-from k8s_core.model.nodes import drain, node_health
+from k8s_core.model.nodes import check, drain, node_health
+from k8s_core.model.nodes.check import Failed, NotChecked, Passed, Results
 from k8s_core.model.nodes.node_health import CHECKS, NEW_POD, OF_TRAFFIC, READY, SANDBOX, Impact
-from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.nodes.node_reports import NodeObject, Vitals
 from k8s_core.model.util import clock, messages
 
 OF_TEST_POD = (SANDBOX, NEW_POD)
@@ -48,16 +49,28 @@ class StartedPod(TypedDict):
     addresses: list[str]  # the primary one first
 
 
-class Observation(TypedDict):
-    """Holds the state of a node and of its pods at one moment."""
+class ApiReport(TypedDict):
+    """Holds what a controller reports of a node and of its pods."""
 
     node: NodeObject
     checks: dict[str, str]  # an error, or "" for a pass
-    skipped: dict[str, str]  # why a check could not run, or why its failure says nothing about this node
+    skipped: dict[str, str]  # why a check could not run
     test_pod: StartedPod | None
     skip_cause: SkipCause | None  # why the test pod was not tried
     policies: str | None  # a digest of the network policies that may apply to the test pod; None if it is not known
     pods: dict[str, Pod]  # without those that are being deleted, or have ended by themselves
+    workloads: dict[str, WorkloadReadiness]
+
+
+class Observation(TypedDict):
+    """Holds the state of a node at one moment. It joins the machine's report, the API's report, and the test pod's traffic."""
+
+    node: NodeObject
+    results: Results
+    exits: dict[str, int]  # by unit, how often systemd has restarted it
+    skip_cause: SkipCause | None
+    policies: str | None
+    pods: dict[str, Pod]
     workloads: dict[str, WorkloadReadiness]
 
 
@@ -71,8 +84,8 @@ class Baseline(TypedDict):
     workloads: dict[str, WorkloadReadiness]
 
 
-def blank(node: NodeObject) -> Observation:
-    """Return an observation that has only the Node."""
+def blank(node: NodeObject) -> ApiReport:
+    """Return a report that has only the Node."""
     return {
         "node": node,
         "checks": {},
@@ -82,6 +95,24 @@ def blank(node: NodeObject) -> Observation:
         "policies": None,
         "pods": {},
         "workloads": {},
+    }
+
+
+def observed(machine: Vitals, api: ApiReport, traffic: Results) -> Observation:
+    """Join the reports on a node. This is where the texts that minions send become results."""
+    errors = machine["checks"] | api["checks"]
+    if machine["boot_id"] != api["node"]["boot_id"] and not errors.get(KUBELET):
+        errors[KUBELET] = "its kubelet has not reported since the boot"
+    results: Results = {name: Failed(error) if error else Passed() for name, error in errors.items()}
+    results |= {name: NotChecked(reason) for name, reason in api["skipped"].items()}
+    return {
+        "node": api["node"],
+        "results": results | traffic,
+        "exits": machine["exits"],
+        "skip_cause": api["skip_cause"],
+        "policies": api["policies"],
+        "pods": api["pods"],
+        "workloads": api["workloads"],
     }
 
 
@@ -152,13 +183,13 @@ def baseline(observation: Observation) -> Baseline:
     If the kubelet is down or has stopped reporting, its pods are left out, because their status is stale. So is the
     condition Ready, which outlasts a kubelet for a while.
     """
-    pods = observation["pods"] if observation["node"]["reports"] and not observation["checks"].get(KUBELET) else {}
+    is_down = KUBELET in check.failed(observation["results"])
+    pods = observation["pods"] if observation["node"]["reports"] and not is_down else {}
     working = {key: pod for key, pod in pods.items() if not (pod["error"] or pod["is_crashing"])}
     owners = {pod["workload"] for pod in working.values()}
-    stale = [READY] if observation["checks"].get(KUBELET) else []
     return {
         "boot_id": observation["node"]["boot_id"],
-        "checks": [check for check, error in observation["checks"].items() if not error and check not in stale],
+        "checks": [name for name in check.passed(observation["results"]) if not (is_down and name == READY)],
         "policies": observation["policies"],
         "pods": working,
         "workloads": {name: workload for name, workload in observation["workloads"].items() if name in owners},
@@ -170,7 +201,7 @@ def merged(earlier: Baseline, present: Baseline, is_same_change: bool) -> Baseli
     pods = {key: pod for key, pod in earlier["pods"].items() if is_same_change or pod["stays"]}
     return {
         "boot_id": present["boot_id"],
-        "checks": [check for check in CHECKS if check in (*earlier["checks"], *present["checks"])],
+        "checks": [name for name in CHECKS if name in (*earlier["checks"], *present["checks"])],
         "policies": earlier.get("policies") or present["policies"],
         "pods": pods | present["pods"],
         "workloads": present["workloads"] | earlier["workloads"],
@@ -179,12 +210,12 @@ def merged(earlier: Baseline, present: Baseline, is_same_change: bool) -> Baseli
 
 def unchecked(before: Baseline, observation: Observation) -> Iterator[str]:
     """Yield what the gate will not check, and why."""
-    reasons = observation["checks"] | observation["skipped"]
-    for check, reason in node_health.failures(reasons).items():
-        is_implied = check in (READY, SANDBOX, node_health.INITIALIZED)  # by the reason of NEW_POD
-        is_implied |= check in OF_TRAFFIC and check not in node_health.roots(reasons)
-        if CHECKS[check].impact > Impact.RISK and not is_implied and check not in before["checks"]:
-            yield f"{check} ({reason.rstrip('.')})"
+    reasons = check.failed(observation["results"]) | check.not_checked(observation["results"])
+    implied = {READY, SANDBOX, node_health.INITIALIZED}  # by the reason of NEW_POD
+    implied |= {*OF_TRAFFIC} - node_health.roots(reasons).keys()
+    for name, reason in node_health.failures(reasons).items():
+        if CHECKS[name].impact > Impact.RISK and name not in implied and name not in before["checks"]:
+            yield f"{name} ({reason.rstrip('.')})"
     if names := [pod["name"] for key, pod in observation["pods"].items() if key not in before["pods"] and not pod["is_killed"]]:
         yield f"pod {messages.some(names, MAX_PODS)} (not working before)"
 
@@ -205,18 +236,20 @@ def restarted(before: Baseline, after: Observation) -> list[str]:
 
 def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, str]:
     """Return what worked before and does not work now, by check."""
-    errors = {check: error for check, error in node_health.failures(after["checks"]).items() if check in before["checks"]}
-    if (
-        PROXY in before["checks"]
-        and PROXY not in after["checks"]
-        and any(f"/{PROXY}-" in pod["name"] for pod in after["pods"].values())
-    ):
+    errors = lost_checks(before, check.failed(after["results"]))
+    has_proxy_pod = any(f"/{PROXY}-" in pod["name"] for pod in after["pods"].values())
+    if has_proxy_pod and PROXY in before["checks"] and PROXY not in after["results"]:
         errors[PROXY] = "the pod of kube-proxy has not begun to serve"
     if NEW_POD in before["checks"] and is_drained and after["node"]["cordon"] and after["skip_cause"] == "full":
         errors[NEW_POD] = f"{FULL}, although it is drained"
     if pods := [f"{before['pods'][key]['name']} ({reason.rstrip('.')})" for key, reason in lost_pods(before, after, is_drained)]:
         errors[PODS] = f"these pods no longer work: {messages.some(pods, MAX_PODS)}"
     return errors
+
+
+def lost_checks(before: Baseline, errors: node_health.Errors) -> dict[str, str]:
+    """Return those errors whose checks passed before. Causes come before their symptoms."""
+    return {name: error for name, error in node_health.failures(errors).items() if name in before["checks"]}
 
 
 def lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterator[tuple[str, str]]:

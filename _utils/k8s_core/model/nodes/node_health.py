@@ -30,7 +30,7 @@ UNITS = (KUBELET, PROXY, FLANNEL, "containerd")  # whose exits count against a c
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 OTHER_CNI_LIST = "its new pods get another network than that of flanneld"
 SETTINGS = f"{PILLAR}:worker:files:kubelet.yaml"
-Results = Mapping[str, str]  # an error, or "" for a pass, by the name of a check
+Errors = Mapping[str, str]  # as minions report checks: by name an error, or "" for a pass
 
 
 class Stuck(str):
@@ -108,28 +108,23 @@ CHECKS = {  # causes come before their symptoms
 }
 
 
-def has_passed(results: Mapping[str, str], check: str) -> bool:
-    """Tell whether a check was tried, and has no error."""
-    return check in results and not results[check]
-
-
-def failures(results: Results) -> dict[str, str]:
+def failures(results: Errors) -> dict[str, str]:
     """Return the errors in the order of the list. A name that the list lacks is dropped, because a worker is not trusted."""
     return {name: results[name] for name in CHECKS if results.get(name)}
 
 
-def roots(results: Results) -> dict[str, str]:
+def roots(results: Errors) -> dict[str, str]:
     """Return the errors that no other error explains."""
     errors = failures(results)
     return {name: error for name, error in errors.items() if errors.keys().isdisjoint(CHECKS[name].needs)}
 
 
-def impact(results: Results) -> Impact:
+def impact(results: Errors) -> Impact:
     """Return the gravest impact of the failed checks."""
     return max((CHECKS[name].impact for name in failures(results)), default=Impact.NONE)
 
 
-def start_errors(results: Results) -> list[str]:
+def start_errors(results: Errors) -> list[str]:
     """Return the errors with which a kubelet must not be started or restarted."""
     return [f"{error}." for name, error in failures(results).items() if CHECKS[name].bars_start]
 
@@ -139,7 +134,7 @@ def stopped(unit: str) -> Stuck:
     return Stuck(f"{unit} is stopped")
 
 
-def stuck(results: Results) -> list[str]:
+def stuck(results: Errors) -> list[str]:
     """Return the checks that a restart of their unit cures. Only the machine that has made them can tell."""
     return [name for name, error in results.items() if isinstance(error, Stuck)]
 
@@ -150,7 +145,7 @@ def is_mended_by_deploy(name: str, is_stuck: bool, is_updated: bool) -> bool:
     return cure is Cure.DEPLOY or is_updated and (cure is Cure.UPDATE or is_stuck)
 
 
-def impact_after_deploy(results: Results) -> Impact:
+def impact_after_deploy(results: Errors) -> Impact:
     """Return the gravest impact of the failed checks that not every deploy mends."""
     return impact({name: error for name, error in failures(results).items() if CHECKS[name].cure is not Cure.DEPLOY})
 

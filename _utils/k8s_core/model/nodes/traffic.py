@@ -8,16 +8,8 @@ import collections
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TypedDict
 
-from k8s_core.model.nodes.node_health import (
-    INBOUND,
-    LARGE_PACKETS,
-    NAMES,
-    OF_TRAFFIC,
-    OTHER_FAMILY,
-    POD_TRAFFIC,
-    SERVICES,
-    has_passed,
-)
+from k8s_core.model.nodes.check import CheckResult, Failed, NotChecked, Passed, Results, failed, passed
+from k8s_core.model.nodes.node_health import INBOUND, LARGE_PACKETS, NAMES, OF_TRAFFIC, OTHER_FAMILY, POD_TRAFFIC, SERVICES
 from k8s_core.model.nodes.node_reports import Trip
 
 ALL_NAMESPACES = "*"  # among the restricted ones: a policy applies to the whole cluster
@@ -59,23 +51,26 @@ class TrafficOrder(TypedDict):
 Trips = Mapping[str, Sequence[Trip]]  # by the node that has made them
 
 
-def results(trips: Trips) -> dict[str, dict[str, str]]:
-    """Return by node an error or "" for each check that a trip from it or to it has tried."""
-    outbound, inbound = dict[tuple[str, str], list[str]](), dict[tuple[str, str], list[str]]()
+def results(trips: Trips) -> dict[str, Results]:
+    """Return by node the result of each check that a trip from it or to it has tried."""
+    sent, received = dict[tuple[str, str], list[str]](), dict[tuple[str, str], list[str]]()
     for name, trip in _each(trips):
-        error = trip["error"][:MAX_ERROR]
-        if trip["check"] in SUMMARIES:
-            outbound.setdefault((name, trip["check"]), []).append(error and f"{SUMMARIES[trip['check']]}: {error}")
-        if trip["check"] in INBOUND_SUMMARIES and trip["peer"]:
-            inbound.setdefault((trip["peer"], trip["check"]), []).append(
-                error and f"{INBOUND_SUMMARIES[trip['check']]}: from {name}, {error}"
-            )
-    verdicts: dict[str, dict[str, str]] = {}
-    for groups in (outbound, inbound):
-        for (name, check), errors in groups.items():
-            own, key = verdicts.setdefault(name, {}), INBOUND if groups is inbound and check == POD_TRAFFIC else check
-            own[key] = own.get(key) or (errors[0] if all(errors) else "")
-    return verdicts
+        check, error = trip["check"], trip["error"][:MAX_ERROR]
+        if check in SUMMARIES:
+            sent.setdefault((name, check), []).append(error and f"{SUMMARIES[check]}: {error}")
+        if check in INBOUND_SUMMARIES and trip["peer"]:
+            key = trip["peer"], INBOUND if check == POD_TRAFFIC else check
+            received.setdefault(key, []).append(error and f"{INBOUND_SUMMARIES[check]}: from {name}, {error}")
+    by_node: dict[str, Results] = {}
+    for (name, check), errors in [*sent.items(), *received.items()]:
+        own = by_node.setdefault(name, {})
+        if not isinstance(own.get(check), Failed):  # a check that has two directions needs both
+            own[check] = _of_attempts(errors)
+    return by_node
+
+
+def _of_attempts(errors: Sequence[str]) -> CheckResult:
+    return Failed(errors[0]) if all(errors) else Passed()
 
 
 def _each(trips: Trips) -> Iterator[tuple[str, Trip]]:
@@ -87,7 +82,7 @@ def is_restricted(trip: Trip, restricted: Collection[str]) -> bool:
     return any(namespace in restricted for namespace in (ALL_NAMESPACES, trip["namespace"], trip["peer_namespace"]))
 
 
-def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collection[str]) -> dict[str, dict[str, str]]:
+def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collection[str]) -> dict[str, Results]:
     """
     Return the ``results`` of the user's own pods, for which there is no baseline.
 
@@ -97,34 +92,32 @@ def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collect
     telling = {
         name: [trip for trip in own if not (trip["error"] and is_restricted(trip, restricted))] for name, own in trips.items()
     }
-    verdicts = results(telling)
+    by_node = results(telling)
     senders = collections.Counter(peer for _, peer in {(name, trip["peer"]) for name, trip in _each(telling)})
     unsound = {*troubled} | {
-        name for name, own in verdicts.items() if own.get(SERVICES) or own.get(INBOUND) and senders[name] > 1
+        name for name, own in by_node.items() if SERVICES in failed(own) or (INBOUND in failed(own) and senders[name] > 1)
     }
     between_sound = {
         name: [trip for trip in own if not (trip["error"] and trip["peer"] and {name, trip["peer"]} & unsound)]
         for name, own in telling.items()
     }
-    return results(between_sound) | {name: verdicts[name] for name in unsound if name in verdicts}
+    return results(between_sound) | {name: by_node[name] for name in unsound if name in by_node}
 
 
-def excuses(
-    own: Mapping[str, str], witnesses: Sequence[Mapping[str, str]], have_broken: bool, has_new_policy: bool, is_dns_down: bool
-) -> dict[str, str]:
+def explained(own: Results, witnesses: Sequence[Results], have_broken: bool, has_new_policy: bool, is_dns_down: bool) -> Results:
     """
-    Return by check why a failure among a node's results ``own`` says nothing about its change.
+    Return a node's results ``own``, with NotChecked in the place of each failure that says nothing about its change.
 
     ``witnesses`` has the results of the nodes at the other end. ``have_broken`` says that these have lost their Services without
     any change. A policy treats all test pods alike, so it explains nothing that a witness still does, and it knows no sizes.
     """
     reasons = {NAMES: "the cluster's DNS Service has no ready endpoint"} if is_dns_down else {}
-    if have_broken and has_passed(own, SERVICES):
+    if have_broken and SERVICES in passed(own):
         reasons |= dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
     if has_new_policy:
-        denied = [check for check in own if check != LARGE_PACKETS and not any(has_passed(other, check) for other in witnesses)]
-        reasons |= dict.fromkeys(denied, "a NetworkPolicy has changed in the meantime")
-    return {check: reason for check, reason in reasons.items() if own.get(check)}
+        allowed = {check for other in witnesses for check in passed(other)}
+        reasons |= dict.fromkeys(own.keys() - allowed - {LARGE_PACKETS}, "a NetworkPolicy has changed in the meantime")
+    return own | {check: NotChecked(reasons[check]) for check in failed(own) if check in reasons}
 
 
 def is_new_policy(before: str | None, after: str | None) -> bool:
@@ -132,8 +125,11 @@ def is_new_policy(before: str | None, after: str | None) -> bool:
     return bool(before and after) and after not in (before, NO_POLICIES)
 
 
-def tolerated(checks: Mapping[str, str], passed_elsewhere: Collection[str], policies: str | None) -> dict[str, str]:
+def tolerated(own: Results, passed_elsewhere: Collection[str], policies: str | None, has_flannel: bool) -> dict[str, str]:
     """Return the failures of a new node's traffic that may be normal in this cluster. Such a node has no baseline."""
-    is_comparable = policies == NO_POLICIES and SERVICES in passed_elsewhere
-    required = {POD_TRAFFIC, INBOUND, SERVICES, *passed_elsewhere} if is_comparable else set()
-    return {check: error for check, error in checks.items() if error and check in OF_TRAFFIC and check not in required}
+    required = set[str]()
+    if policies == NO_POLICIES and SERVICES in passed_elsewhere:
+        required |= {POD_TRAFFIC, INBOUND, SERVICES, *passed_elsewhere}
+    if policies == NO_POLICIES and has_flannel:  # the formula's own pod network lets all packets pass
+        required |= {*BETWEEN_PODS}
+    return {check: error for check, error in failed(own).items() if check in OF_TRAFFIC and check not in required}

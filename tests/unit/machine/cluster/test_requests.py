@@ -5,7 +5,7 @@ import json
 import pytest
 
 from k8s_core.machine.clients import apiserver
-from k8s_core.machine.cluster import canary, drain, nodes, workloads
+from k8s_core.machine.cluster import drain, nodes, test_pod, workloads
 
 POD = {"metadata": {"namespace": "shop", "name": "web", "uid": "1", "creationTimestamp": "2026-01-01T00:00:00Z"}}
 
@@ -43,8 +43,8 @@ def api(monkeypatch):
 )
 def test_test_pod_adapts_to_what_the_api_demands(api, admits, is_refused):
     refusal = 403, {"message": 'pods "a" is forbidden: not so'}
-    api[f"{canary.NAMESPACE}/pods"] = lambda pod: (201, pod) if admits(pod["spec"]["containers"][0]["resources"]) else refusal
-    assert canary.refusal({}, "w1", "pause") == ("the API refuses the test pod: not so" if is_refused else "")
+    api[f"{test_pod.NAMESPACE}/pods"] = lambda pod: (201, pod) if admits(pod["spec"]["containers"][0]["resources"]) else refusal
+    assert test_pod.refusal({}, "w1", "pause") == ("the API refuses the test pod: not so" if is_refused else "")
 
 
 @pytest.mark.parametrize(("status", "is_denied"), [(422, True), (429, False)], ids=["policy", "budget"])

@@ -67,7 +67,7 @@ def test_dns_server_that_fails_during_a_change_is_not_its_fault(cluster, monkeyp
 
 def test_witnesses_that_fail_during_a_change_are_replaced(cluster, monkeypatch):
     def cut_off():
-        cluster.machines["w2"].kubelet.damage = cluster.machines["w3"].kubelet.damage = "drops-traffic"
+        cluster.machines["w3"].kubelet.damage = cluster.machines["w4"].kubelet.damage = "drops-traffic"
 
     during_the_first_update(monkeypatch, cut_off)
     configure(cluster, maxPods=200)
@@ -76,7 +76,7 @@ def test_witnesses_that_fail_during_a_change_are_replaced(cluster, monkeypatch):
 
 
 def test_witnesses_that_were_broken_before_do_not_turn_the_check_off(cluster):
-    cluster.machines["w2"].kubelet.damage = cluster.machines["w3"].kubelet.damage = "drops-traffic"
+    cluster.machines["w3"].kubelet.damage = cluster.machines["w4"].kubelet.damage = "drops-traffic"
     configure(cluster, harm="wrong-mtu")
     assert "so an MTU is wrong" in cluster.run("deploy").errors[0][0] and changed(cluster) == ["w1"]
 

@@ -6,6 +6,9 @@ from k8s_core.machine.kubelet import proxy
 from k8s_core.model.config import node_schema
 from k8s_core.model.formats import toml
 from k8s_core.model.nodes import displacement, drain, node_files, node_gate, node_reports
+from k8s_core.model.nodes.check import Failed, NotChecked, Passed
+from k8s_core.model.nodes.node_health import LOGS, NEW_POD, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.verdict import GateVerdict, judge
 
 NOT_READY, ONCE = {"conditions": []}, {"restartPolicy": "Never"}
 
@@ -23,13 +26,14 @@ def pod(kind="ReplicaSet", uid="1", container="a", spec=None, metadata=None, **s
     }
 
 
-def observation(*pods, boot="1", ready=3, desired=3, generation=1):
+def observation(*pods, boot="1", ready=3, desired=3, generation=1, **results):
     workload = {"ready": ready, "desired": desired, "generation": generation}
-    return {
+    report = {
         **node_gate.blank(node_reports.summarize({"metadata": {}}) | {"reports": True, "boot_id": boot}),
         "pods": {node_gate.pod_key(own): facts for own in pods if (facts := node_gate.summarize(own, 0))},
         "workloads": {f"shop/{kind}/web": workload for kind in ("ReplicaSet", "StatefulSet", "DaemonSet")},
     }
+    return node_gate.observed({"boot_id": boot, "checks": {}, "exits": {}}, report, results)
 
 
 CASES = {  # the pod before, what is observed afterwards, and whether that is a loss
@@ -65,9 +69,39 @@ def test_which_pods_count_as_lost(before, after, is_loss):
 
 
 def test_node_whose_kubelet_has_just_died_need_not_stay_ready():
-    assert node_gate.baseline(observation() | {"checks": {"kubelet": "kubelet is failed", "Ready": "", "disk": ""}})[
-        "checks"
-    ] == ["disk"]
+    before = observation(kubelet=Failed("kubelet is failed"), Ready=Passed(), disk=Passed())
+    assert node_gate.baseline(before)["checks"] == ["disk"]
+
+
+def test_texts_of_minions_become_results():
+    api = node_gate.blank({"boot_id": "1"}) | {"checks": {LOGS: "no logs"}, "skipped": {NEW_POD: "no room"}}
+    results = node_gate.observed({"boot_id": "2", "checks": {"kubelet": "", "disk": ""}, "exits": {}}, api, {})["results"]
+    kinds = {name: type(result) for name, result in results.items()}
+    assert kinds == {"kubelet": Failed, "disk": Passed, LOGS: Failed, NEW_POD: NotChecked}
+
+
+WORKING = dict.fromkeys((NEW_POD, POD_TRAFFIC, SERVICES), Passed())
+VERDICTS = {  # the results after the change, the losses, and what is not checked
+    "all passes": (WORKING, set(), set()),
+    "fails": (WORKING | {SERVICES: Failed("no")}, {SERVICES}, set()),
+    "did not pass before": (WORKING | {LOGS: Failed("no")}, set(), set()),
+    "no witness": (WORKING | {POD_TRAFFIC: NotChecked("alone")}, set(), {POD_TRAFFIC}),
+    "not even tried": ({NEW_POD: Passed(), SERVICES: Failed("cannot send")}, {SERVICES}, {POD_TRAFFIC}),
+    "no room": ({NEW_POD: NotChecked("full")}, set(), {NEW_POD}),
+}
+
+
+@pytest.mark.parametrize(("results", "losses", "unchecked"), VERDICTS.values(), ids=VERDICTS)
+def test_check_that_could_not_run_is_neither_a_loss_nor_a_pass(results, losses, unchecked):
+    verdict = judge(node_gate.expecting(*WORKING), observation(**results), False, GateVerdict())
+    assert (verdict.losses.keys(), verdict.unchecked.keys()) == (losses, unchecked)
+    assert verdict.may_improve == (not verdict.has_started_pod) == bool(losses or unchecked)
+
+
+def test_test_pod_without_room_is_tried_once_more():
+    before, after = node_gate.expecting(*WORKING), observation(**{NEW_POD: NotChecked("full")})
+    first = judge(before, after, False, GateVerdict())
+    assert first.may_improve and not judge(before, after, False, first).may_improve
 
 
 @pytest.mark.parametrize("is_early", [True, False])

@@ -10,7 +10,7 @@ from k8s_core.machine.cluster import policies, probes, workloads
 from k8s_core.machine.cluster.nodes import NODES, TRIES, pods_on
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import displacement, drain, node_gate, node_health, node_reports
-from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, Observation, SkipCause
+from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, ApiReport, SkipCause
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX
 from k8s_core.system import observations, waiting
 
@@ -42,39 +42,51 @@ def observe(
     owners: Mapping[str, Sequence[str]],
     timeout_s: float,
     witnesses: Collection[str] | None = None,
-) -> dict[str, Observation]:
+) -> dict[str, ApiReport]:
     """
-    Return an observation of each of these Nodes that exists. Raises FormulaError.
+    Return a report on each of these Nodes that exists. Raises FormulaError.
 
     Nodes in ``images`` get a test pod, which has ``timeout_s`` to start. ``owners`` has further workloads to report, by node.
-    With ``witnesses``, even none, the test pods keep running until ``delete_all``. Of a witness, only the test pod is reported.
+    With ``witnesses``, even none, the test pods keep running until ``delete``. Of a witness, only the test pod is reported.
     """
+    with Client(api, TRIES) as client:
+        nodes = _find(client, names)
+        # A node that is still booting is asked again soon, and must not wait for pods that nothing would send to.
+        if any(name in images and node_reports.summarize(node)["ready"] for name, node in nodes.items()):
+            nodes |= _find(client, witnesses or ())
 
-    def one(name: str) -> Observation | None:
+    def one(name: str) -> ApiReport:
+        report = None
         with Client(api, TRIES) as client:
-            if not (node := client.find(f"{NODES}/{name}")):
-                return None
-            if name in (witnesses or ()):
-                return _start(client, node, images[name], timeout_s, WITNESS_S)
-            observation = None
             try:
-                observation = _start(client, node, images.get(name), timeout_s, timeout_s)
+                report = _start(client, nodes[name], images.get(name), timeout_s, timeout_s if name in names else WITNESS_S)
             finally:
-                is_kept = witnesses is not None and observation and observation["test_pod"]
+                is_kept = witnesses is not None and report and report["test_pod"]
                 pods = pods_on(client, name) if is_kept else _delete_test_pods(client, name)
-            return _complete(client, name, observation, [pod for pod in pods if not drain.is_test_pod(pod)], owners.get(name, ()))
+            others = [pod for pod in pods if not drain.is_test_pod(pod)]
+            return _complete(client, name, report, others, owners.get(name, ())) if name in names else report
 
-    results, digest = observations.parallel(one, [*names, *(witnesses or ())], len(names) + len(witnesses or ())), None
+    reports, digest = observations.parallel(one, nodes, len(nodes) or 1), None
     with suppress(FormulaError), Client(api, TRIES) as client:
         digest = None if witnesses is None else policies.digest(client)
-    return {name: result | {"policies": digest} for name, result in results.items() if result}
+    return {name: report | {"policies": digest} for name, report in reports.items()}
 
 
-def delete_all(api: Instance) -> None:
-    """Delete the test pods of all nodes. Raises FormulaError."""
-    query = urllib.parse.urlencode({"labelSelector": drain.TEST_POD, "gracePeriodSeconds": 0})
+def _find(client: Client, names: Collection[str]) -> dict[str, Object]:
+    return {name: node for name in names if (node := client.find(f"{NODES}/{name}"))}
+
+
+def delete(api: Instance, uids: Collection[str]) -> None:
+    """
+    Delete these test pods, and those that a killed run has left to end by themselves. Raises FormulaError.
+
+    The master does not wait for this, so the test pods of its next observation may be running already.
+    """
+    query = urllib.parse.urlencode({"labelSelector": drain.TEST_POD})
     with Client(api, TRIES) as client:
-        client.call(f"{NAMESPACE}/pods?{query}", "DELETE")
+        for pod in client.call(f"{NAMESPACE}/pods?{query}").get("items") or ():
+            if pod["metadata"]["uid"] in uids or drain.has_ended(pod):
+                _delete(client, pod)
 
 
 def refusal(api: Instance, name: str, image: str) -> str:
@@ -118,34 +130,32 @@ def manifest(node: Object, image: str, timeout_s: float, resources: Object) -> O
     }
 
 
-def _start(client: Client, node: Object, image: str | None, timeout_s: float, start_s: float) -> Observation:
-    """Begin an observation with the test pod, unless ``image`` is None. The pod has ``start_s`` to start."""
-    observation = node_gate.blank(node_reports.summarize(node))
+def _start(client: Client, node: Object, image: str | None, timeout_s: float, start_s: float) -> ApiReport:
+    """Begin a report with the test pod, unless ``image`` is None. The pod has ``start_s`` to start."""
+    report = node_gate.blank(node_reports.summarize(node))
     try:
         if image is not None:
             pod = _wait(client, _create(client, node, image or _pause_image(node), timeout_s), start_s)
-            observation["checks"] = _checks(client, pod)
+            report["checks"] = _checks(client, pod)
             if pod and _runs(pod):
                 addresses = [entry["ip"] for entry in pod["status"]["podIPs"]]
-                observation["test_pod"] = {"uid": pod["metadata"]["uid"], "addresses": addresses}
+                report["test_pod"] = {"uid": pod["metadata"]["uid"], "addresses": addresses}
     except _Skipped as exc:
-        observation["skipped"], observation["skip_cause"] = dict.fromkeys(OF_TEST_POD, str(exc)), exc.cause
-    return observation
+        report["skipped"], report["skip_cause"] = dict.fromkeys(OF_TEST_POD, str(exc)), exc.cause
+    return report
 
 
-def _complete(
-    client: Client, name: str, observation: Observation, pods: Sequence[Object], owners: Collection[str]
-) -> Observation:
+def _complete(client: Client, name: str, report: ApiReport, pods: Sequence[Object], owners: Collection[str]) -> ApiReport:
     """Add the Node's present state, whether logs can be read, and the other ``pods`` with their workloads."""
-    first, checks = observation["node"], observation["checks"]
+    first, checks = report["node"], report["checks"]
     summary = node_reports.summarize(node) if (node := client.find(f"{NODES}/{name}")) else first
     checks.setdefault(LOGS, "its kubelet does not report")
-    if not observation["test_pod"] and summary["reports"]:
+    if not report["test_pod"] and summary["reports"]:
         checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
     summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
     summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
     keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
-    return observation | {
+    return report | {
         "node": summary,
         "checks": node_health.of_object(summary) | checks,
         "pods": summaries,
@@ -162,8 +172,12 @@ def _delete_test_pods(client: Client, name: str) -> list[Object]:
     """Delete a node's test pods, also those of a job that was killed. Returns the other pods."""
     pods = pods_on(client, name)
     for pod in filter(drain.is_test_pod, pods):
-        client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}?gracePeriodSeconds=0", method="DELETE")
+        _delete(client, pod)
     return [pod for pod in pods if not drain.is_test_pod(pod)]
+
+
+def _delete(client: Client, pod: Object) -> None:
+    client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}?gracePeriodSeconds=0", method="DELETE")
 
 
 def _wait(client: Client, pod: Object, timeout_s: float) -> Object:
