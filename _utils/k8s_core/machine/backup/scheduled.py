@@ -15,7 +15,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.derive import schedule
 from k8s_core.model.config.types import Component, ControllerConfig
 from k8s_core.model.controllers import causes, tasks
-from k8s_core.model.controllers.causes import Cause, Check, Finding
+from k8s_core.model.controllers.causes import DEPLOY, Cause, Check, Finding
 from k8s_core.model.controllers.tasks import Task
 from k8s_core.system import calendar, files, pillar
 
@@ -102,7 +102,7 @@ def _is_assumed(cfg: ControllerConfig) -> bool:
 
 
 def _no_timer(cfg: ControllerConfig) -> Finding:
-    command = "salt-run k8s_rollout.deploy" if have_keys(cfg) else "salt-call --local state.apply kubernetes_controller"
+    command = DEPLOY if have_keys(cfg) else "salt-call --local state.apply kubernetes_controller"
     return Finding(Cause.BACKUP, NO_TIMER, command=command)
 
 

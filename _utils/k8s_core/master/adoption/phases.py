@@ -237,7 +237,8 @@ def check_way_back(run: Run) -> Iterator[Step]:
 @phase("Give the controllers back")
 def give_back(run: Run) -> Iterator[Step]:
     """Give the controllers back to the former installer."""
-    yield operations.begin(OperationKind.ADOPTION, "adoption", operations.abandon_command(run.request, OperationKind.ADOPTION))
+    abandon = operations.abandon_command(run.request, OperationKind.ADOPTION)
+    yield operations.begin(OperationKind.ADOPTION, "adoption", abandon, data={"must_abandon": True})
     for controller in reversed([*_stages(run.cluster)]):
         yield Apply(f"Give {controller} back", [controller], ["revert"], options(run.config))
     yield steps.WithdrawShares("Take the keys out of the controllers' pillar")

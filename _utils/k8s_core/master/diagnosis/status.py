@@ -38,6 +38,7 @@ from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.runs import operation
 from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.record import Record
+from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import messages
 from k8s_core.system import files, pillar_cache
@@ -259,10 +260,10 @@ def with_operations(problems: list[Problem], unfinished: list[Operation], held: 
     unreachable = [problem for problem in problems if problem["cause"] in (Cause.NO_RESPONSE, Cause.INVALID_PILLAR)]
     others = []
     for problem in (problem for problem in problems if problem not in unreachable):
-        if not any(operation.refuses(entry, problem["next"]) for entry in blocking):
+        if not (problem["workflow"] and any(operation.blocks(entry, Workflow(problem["workflow"])) for entry in blocking)):
             others.append(problem)
         elif not {*problem["nodes"]} <= {*held}:
-            others.append(problem | {"next": first[0]["next"]})
+            others.append(problem | {"next": first[0]["next"], "workflow": ""})
     return [*unreachable, *first, *others, *last]
 
 

@@ -105,7 +105,7 @@ def describe(operation: Operation, verb: str = "is") -> str:
 def advice(operation: Operation, request: Request) -> str:
     """Describe an operation, with the commands that continue it and, if possible, abandon it."""
     lines = [describe(operation), f"  Next: {operation.next(time.time())}"]
-    if not operation.data.get("must_finish") and operation.command != abandon_command(request, operation.kind):
+    if not operation.data.get("must_finish") and not operation.data.get("must_abandon"):
         lines.append(f"  Or abandon it: {abandon_command(request, operation.kind)}")
     return "\n".join(lines)
 
@@ -124,7 +124,7 @@ def introduction(run: Run, operations: Sequence[Operation]) -> str:
     resumed = next((operation for operation in operations if _relation(operation, run.request) is Relation.RESUMES), None)
     if not resumed or (resumed.kind is OperationKind.ADOPTION and resumed.paused):  # finishing is its usual next step
         return ""
-    has_expired = resumed.command == abandon_command(run.request, resumed.kind)
+    has_expired = resumed.data.get("must_abandon")
     # The operator reads this in the summary, when the run may have finished the operation.
     opening = describe(resumed) if has_expired else f"{describe(resumed, 'was')} This command continues it."
     return " ".join(filter(None, [opening, history(resumed)]))
@@ -255,7 +255,7 @@ def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.
         title = f"restore {name}"
         if resumable and not is_valid:
             title += " (its confirmation has expired)"
-        data: Data = {"resumable": resumable}
+        data: Data = {"resumable": resumable, "must_abandon": not is_valid}
         known = recorded if recorded and recorded.subject == name else Operation(OperationKind.RESTORE, "", "", name, plan["at"])
         yield replace(known, title=title, command=resume, data=data)
     yield from _orphans(run, notes)
@@ -270,7 +270,8 @@ def _orphans(run: Run, notes: Mapping[str, restore.RestoreNote]) -> Iterator[Ope
             controller for controller, note in notes.items() if note.get("name") == name and restore.is_held(note)
         )
         resume = abandon_command(run.request, OperationKind.RESTORE)
-        yield Operation(OperationKind.RESTORE, f"restore {name} on {controllers}", resume, name, data={"resumable": False})
+        data: Data = {"resumable": False, "must_abandon": True}
+        yield Operation(OperationKind.RESTORE, f"restore {name} on {controllers}", resume, name, data=data)
 
 
 def _adoptions(run: Run) -> Iterator[Operation]:
@@ -283,6 +284,7 @@ def _adoptions(run: Run) -> Iterator[Operation]:
     )
     if stages or recorded:
         data: Data = {"must_finish": "finishing" in stages, "partial": is_foreign or "pending" in stages}
+        data["must_abandon"] = bool(recorded and recorded.data.get("must_abandon"))
         resume = command(run.request, "adopt", finish=not data["partial"] or None)
         yield replace(recorded or Operation(OperationKind.ADOPTION, "adoption", resume, paused=stages == {"adopted"}), data=data)
 
@@ -334,7 +336,7 @@ def _load(run: Run) -> list[Operation]:
     operations = []
     for fields in files.load(_path(run)).get("operations", ()):
         with suppress(KeyError, TypeError, ValueError):
-            operations.append(Operation(**{**fields, "kind": OperationKind(fields["kind"])}))
+            operations.append(_migrated(Operation(**{**fields, "kind": OperationKind(fields["kind"])})))
     former = files.load(_path(run, FORMER_REBOOT))
     if former.get("command") and all(operation.kind is not OperationKind.REBOOT for operation in operations):
         moment, resume = os.path.getmtime(_path(run, FORMER_REBOOT)), former["command"].removesuffix(" confirm=True")
@@ -342,6 +344,13 @@ def _load(run: Run) -> list[Operation]:
         data = cast(Data, {**former, "times": times})
         operations.append(Operation(OperationKind.REBOOT, "reboot", resume, began=moment, updated=moment, data=data))
     return operations
+
+
+def _migrated(operation: Operation) -> Operation:
+    """Return a stored operation in the present form. Up to release 1.3.0, only its command told that it is being abandoned."""
+    if str(operation.command).startswith("salt-run k8s_rollout.abandon "):
+        return replace(operation, data=operation.data | {"must_abandon": True})
+    return operation
 
 
 def _write(run: Run, operations: Sequence[Operation]) -> None:

@@ -66,7 +66,7 @@ def unprobed(inventory: Inventory) -> list[str]:
 
 def of_dns(inventory: Inventory, dns: Dns, is_managed: bool) -> Iterator[Finding]:
     """Yield a finding if no pod behind the DNS Service is ready, or if the Service of a declared CoreDNS is missing."""
-    cure = f"{causes.RUN}deploy" if is_managed else ""  # it restores the objects, or says why the pods do not serve
+    cure = causes.DEPLOY if is_managed else ""  # it restores the objects, or says why the pods do not serve
     if is_managed and not dns["name"] and any(node.is_ready for node in inventory):
         yield Finding(Cause.DNS, f"No Service has the address {dns['address']}.", command=cure)
     elif dns["name"] and not dns["ready"]:
@@ -123,7 +123,7 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
     if not (machine := node.machine):
         return finding
     if name == node_health.ADDRESS and node.target and node_health.DECLARED_ADDRESS not in node.failures:
-        return finding._replace(command=f"{causes.RUN}deploy").with_advice("A rollout gives it the declared address.")
+        return finding._replace(command=causes.DEPLOY).with_advice("A rollout gives it the declared address.")
     if finding.cause is Cause.NODE_ADDRESS:
         return finding.with_advice(ADDRESS_ADVICE)
     if name == node_health.FORWARDING and not node.target and machine["disabled"]:
@@ -142,7 +142,7 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
         return finding.with_advice("Recreate these pods, or reboot the node.")
     if name == node_health.FILES and machine["edited"]:
         return finding.with_advice("Renewals leave it alone, but a deploy replaces it. Move the edit into the pillar first.")
-    return finding._replace(command=f"{causes.RUN}deploy") if name == node_health.FILES else finding
+    return finding._replace(command=causes.DEPLOY) if name == node_health.FILES else finding
 
 
 def _not_ready(node: Node, finding: Finding) -> Finding:

@@ -113,11 +113,20 @@ class Cause(str, enum.Enum):
     __str__ = str.__str__
 
 
+class RunnerCall(NamedTuple):
+    """Holds a command of ``k8s_rollout`` that is advised."""
+
+    words: str  # a template for what follows ``RUN``
+    workflow: str = ""  # the value of the ``Workflow`` that it starts, if any. An unfinished operation may refuse that.
+
+
 class Advice(NamedTuple):
     """Holds what the operator is told about a cause, and how the cause relates to others."""
 
     summary: str  # "" if the detail of a finding says it all
-    command: str  # a template with {node}, {subject}, {words} (the subject, split) and {file} (named after the subject)
+    command: (
+        str | RunnerCall
+    )  # a template with {node}, {subject}, {words} (the subject, split) and {file} (named after the subject)
     section: str  # of the runbook, as page and anchor
     final: bool = False  # waiting cannot help
     breaks: tuple[str, ...] = ()  # the services that it breaks, in addition to ``Finding.component``
@@ -126,6 +135,7 @@ class Advice(NamedTuple):
 
 LOG = "Its log: "
 RUN = "salt-run k8s_rollout."
+DEPLOY, REPAIR, PLAN = RunnerCall("deploy", "deploy"), RunnerCall("repair", "repair"), RunnerCall("plan")
 JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 # The sections of the runbook.
@@ -167,12 +177,12 @@ TABLE = {
     Cause.NOT_SYNCED: Advice(
         "The minion lacks this version of the formula: the machine is new, or the formula was updated. "
         "A rollout brings it, along with any pending change of the pillar.",
-        RUN + "deploy",
+        DEPLOY,
         DOWN,
         breaks=(ETCD, API),
     ),
-    Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", ROLLOUT),
-    Cause.UNFINISHED: Advice("", RUN + "status", UNFINISHED),  # each operation has its own command
+    Cause.INVALID_PILLAR: Advice("The pillar is invalid.", PLAN, ROLLOUT),
+    Cause.UNFINISHED: Advice("", RunnerCall("status", "status"), UNFINISHED),  # each operation has its own command
     Cause.MEMBER_BLOCKS: Advice(
         "etcd runs here without a quorum, and most members refuse to start, because their data differ from a running member's. "
         "Stop it, so that they can start. That deletes nothing. Then ask for the status again.",
@@ -182,17 +192,17 @@ TABLE = {
     ),
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
-        RUN + "deploy",
+        DEPLOY,
         NO_QUORUM,
         breaks=OUTAGE,
     ),
     Cause.MEMBER_DAMAGED: Advice(
-        "etcd cannot use its data. The other members have a quorum.", RUN + "repair", BROKEN, True, (ETCD, SAME_DATA)
+        "etcd cannot use its data. The other members have a quorum.", REPAIR, BROKEN, True, (ETCD, SAME_DATA)
     ),
     Cause.MEMBER_REMOVED: Advice(
-        "etcd has the data of a removed member. The other members have a quorum.", RUN + "repair", BROKEN, True, (ETCD, SAME_DATA)
+        "etcd has the data of a removed member. The other members have a quorum.", REPAIR, BROKEN, True, (ETCD, SAME_DATA)
     ),
-    Cause.MEMBER_DIVERGED: Advice("etcd's data differs from the majority's.", RUN + "repair", BROKEN, True, (*OUTAGE, SAME_DATA)),
+    Cause.MEMBER_DIVERGED: Advice("etcd's data differs from the majority's.", REPAIR, BROKEN, True, (*OUTAGE, SAME_DATA)),
     Cause.MEMBER_CUT_OFF: Advice(
         "etcd is cut off from its peers, so some requests to every API server time out. The other members have a quorum "
         "without it. Stop it until the network is fixed. Its data need no repair.",
@@ -208,7 +218,7 @@ TABLE = {
         breaks=(ETCD,),
     ),
     Cause.MEMBERS_DIFFER: Advice("", "salt {node} k8s_etcd.members", DIFFER),
-    Cause.ETCD_FULL: Advice("", RUN + "defragment", FULL, breaks=(WRITES,)),
+    Cause.ETCD_FULL: Advice("", RunnerCall("defragment", "defragment"), FULL, breaks=(WRITES,)),
     Cause.DISK_FULL: Advice("", "salt {node} disk.usage", DISK_FULL),
     Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", SLOW_DISK, breaks=(ETCD,)),
     Cause.UNREADABLE_OBJECT: Advice(
@@ -227,7 +237,7 @@ TABLE = {
         JOURNAL,
         DECRYPTION,
     ),
-    Cause.RBAC_DEFAULTS: Advice("Kubernetes' default RBAC objects are missing.", RUN + "repair", RBAC, True),
+    Cause.RBAC_DEFAULTS: Advice("Kubernetes' default RBAC objects are missing.", REPAIR, RBAC, True),
     Cause.WEBHOOK: Advice(
         "An admission webhook blocks writes. Repair its service, or save and delete its configuration, which switches off "
         "what it enforces.",
@@ -237,11 +247,11 @@ TABLE = {
     ),
     Cause.HOST_SETTING: Advice("", "salt {node} cmd.run {subject}", HOST),
     Cause.PORT_IN_USE: Advice("", "salt {node} cmd.run 'systemctl status {subject}'", DOWN, True),
-    Cause.DAMAGED_FILES: Advice("It would not survive a restart.", RUN + "deploy", HOST),
-    Cause.STOPPED: Advice("", RUN + "deploy", DOWN),
+    Cause.DAMAGED_FILES: Advice("It would not survive a restart.", DEPLOY, HOST),
+    Cause.STOPPED: Advice("", DEPLOY, DOWN),
     Cause.CRASHING: Advice("", JOURNAL, DOWN),
     Cause.NOT_READY: Advice("", JOURNAL, DOWN),
-    Cause.DEPENDENCY: Advice("", RUN + "status", DOWN),
+    Cause.DEPENDENCY: Advice("", RunnerCall("status", "status"), DOWN),
     Cause.MEMBERS: Advice("", "salt {node} k8s_etcd.members", DOWN),
     Cause.CONVERSION_WEBHOOK: Advice(
         "A conversion webhook fails, so custom objects cannot be read. Repair its service. Delete neither the objects nor "
@@ -254,18 +264,18 @@ TABLE = {
         "kubectl describe apiservice {subject}",
         AGGREGATED,
     ),
-    Cause.NODE_MISSING: Advice("The master knows this node, but no rollout has finished its registration.", RUN + "deploy", NODE),
+    Cause.NODE_MISSING: Advice("The master knows this node, but no rollout has finished its registration.", DEPLOY, NODE),
     Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
     Cause.NO_NODE_READY: Advice("No Node is Ready, so no pod can start.", "kubectl describe node {node}", NODE),
     Cause.KUBELET: Advice("", JOURNAL, NO_PODS),
     Cause.NODE_DISK_FULL: Advice("", "salt {node} cmd.run 'df -h; df -i'", NO_PODS),
     Cause.NODE_ADDRESS: Advice("", "salt {node} cmd.run 'ip -brief address'", NO_PODS),
-    Cause.NODE_FORWARDING: Advice("", RUN + "deploy", NO_PODS),
+    Cause.NODE_FORWARDING: Advice("", DEPLOY, NO_PODS),
     Cause.NODE_PRESSURE: Advice("The kubelet evicts pods, and takes no new ones:", "kubectl describe node {subject}", NO_PODS),
     Cause.NODE_OUT_OF_SERVICE: Advice(
         "The node is back, but runs no pods:", "kubectl taint node {subject} node.kubernetes.io/out-of-service-", NO_PODS
     ),
-    Cause.NODE_TAINTED: Advice("The node is tainted until a rollout has started a pod there:", RUN + "deploy", NO_PODS),
+    Cause.NODE_TAINTED: Advice("The node is tainted until a rollout has started a pod there:", DEPLOY, NO_PODS),
     Cause.SANDBOX: Advice("", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS),
     Cause.PROXY: Advice("Services may fail on this node:", JOURNAL, NO_PODS),
     Cause.FLANNEL: Advice("Pods on this node may lose their network:", JOURNAL, NO_PODS),
@@ -274,51 +284,53 @@ TABLE = {
     ),
     Cause.NODE_MTU: Advice("", "salt {node} cmd.run 'ip -oneline link'", NO_TRAFFIC),
     Cause.NODE_NAMES: Advice("", "kubectl get services,pods -n kube-system -o wide", NO_TRAFFIC),
-    Cause.NODE_POD_RULES: Advice("", RUN + "reboot {node}", NO_PODS),
+    Cause.NODE_POD_RULES: Advice("", RunnerCall("reboot {node}", "reboot"), NO_PODS),
     Cause.NODE_UNREACHABLE: Advice(  # the API server reads the Node from etcd before it connects to the kubelet
         "", "salt {node} cmd.run 'ss -ltn; nft list ruleset | grep -B 8 -wE \"drop|reject\"'", NO_PODS, needs=(READS,)
     ),
-    Cause.NODE_FILES: Advice("", RUN + "plan", NO_PODS),
-    Cause.NODE_UNPREPARED: Advice("", RUN + "deploy", NO_PODS),
+    Cause.NODE_FILES: Advice("", PLAN, NO_PODS),
+    Cause.NODE_UNPREPARED: Advice("", DEPLOY, NO_PODS),
     Cause.DNS: Advice("Pods cannot resolve names.", "kubectl describe {words}", NO_DNS),
     Cause.NODE_SILENT: Advice("", "ssh root@{subject} 'df -h /var; systemctl restart salt-minion'", NODE),
-    Cause.NODE_CREDENTIALS: Advice("The node lacks its current certificate or CAs.", RUN + "deploy", NODE),
+    Cause.NODE_CREDENTIALS: Advice("The node lacks its current certificate or CAs.", DEPLOY, NODE),
     Cause.NODE_CUT_OFF: Advice("The node has missed a rotation, and needs its script.", "kubectl describe node {node}", NODE),
     Cause.NODE_SETTING: Advice("", "salt {node} {words}", NO_PODS),
-    Cause.NODE_UNVERIFIED: Advice("", RUN + "deploy", NO_PODS),
-    Cause.NODE_ROLLED_BACK: Advice("The declared change was rolled back. Fix or revert it.", RUN + "plan", NO_PODS),
-    Cause.NODE_SKEW: Advice("", RUN + "deploy", NODE),
-    Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", RUN + "deploy", NODE),
+    Cause.NODE_UNVERIFIED: Advice("", DEPLOY, NO_PODS),
+    Cause.NODE_ROLLED_BACK: Advice("The declared change was rolled back. Fix or revert it.", PLAN, NO_PODS),
+    Cause.NODE_SKEW: Advice("", DEPLOY, NODE),
+    Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", DEPLOY, NODE),
     Cause.NO_POD_NETWORK: Advice(
         "The node has no pod network. Install one (docs/workers.md), or check its pod there.",
         "kubectl get daemonsets --all-namespaces",
         NODE,
     ),
-    Cause.EVICTED_KEY: Advice("", RUN + "rotate_encryption", EVICTED_KEY),
-    Cause.CERTIFICATE: Advice("", RUN + "renew", EXPIRED),
-    Cause.LEFTOVER: Advice("Renew these files of the former installer, or delete them:", RUN + "renew_leftovers", LEFT),
+    Cause.EVICTED_KEY: Advice("", RunnerCall("rotate_encryption", "rotate_encryption"), EVICTED_KEY),
+    Cause.CERTIFICATE: Advice("", RunnerCall("renew", "renew"), EXPIRED),
+    Cause.LEFTOVER: Advice(
+        "Renew these files of the former installer, or delete them:", RunnerCall("renew_leftovers", "renew_leftovers"), LEFT
+    ),
     Cause.LEFTOVER_IN_USE: Advice("It needs a restart:", "salt {node} cmd.run {subject}", LEFT),
-    Cause.UNSEALED: Advice("`pillar.items` would print this machine's private keys.", RUN + "renew", UNSEALED),
+    Cause.UNSEALED: Advice("`pillar.items` would print this machine's private keys.", RunnerCall("renew", "renew"), UNSEALED),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
-    Cause.ENDPOINT: Advice("", RUN + "deploy", ADDRESS),
+    Cause.ENDPOINT: Advice("", DEPLOY, ADDRESS),
     Cause.TIMER_MISSING: Advice("", "tools/configure-master --tasks-only", UNATTENDED),  # each master has its own path
-    Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),
-    Cause.RENEWAL: Advice("", RUN + "scheduled renewal", UNATTENDED),
+    Cause.RENEWAL_FAILED: Advice("", RunnerCall("scheduled renewal", "renew"), UNATTENDED),
+    Cause.RENEWAL: Advice("", RunnerCall("scheduled renewal", "renew"), UNATTENDED),
     Cause.BACKUP_FAILED: Advice("", "salt {subject} cmd.run 'journalctl -n 50 -u kubernetes-backup'", STALE),
     Cause.BACKUP: Advice("", BACKUP_LOG, STALE, breaks=(BACKUPS,)),
-    Cause.MASTER_BACKUP_FAILED: Advice("", RUN + "scheduled master-backup", UNATTENDED),
-    Cause.MASTER_BACKUP: Advice("", RUN + "scheduled master-backup", UNATTENDED),
-    Cause.DESTINATION: Advice("", RUN + "backup", STALE),
+    Cause.MASTER_BACKUP_FAILED: Advice("", RunnerCall("scheduled master-backup", "backup"), UNATTENDED),
+    Cause.MASTER_BACKUP: Advice("", RunnerCall("scheduled master-backup", "backup"), UNATTENDED),
+    Cause.DESTINATION: Advice("", RunnerCall("backup", "backup"), STALE),
     Cause.UPLOAD: Advice("", BACKUP_LOG, STALE, needs=(BACKUPS,)),
-    Cause.DRILL_FAILED: Advice("", RUN + "scheduled drill", UNATTENDED),
-    Cause.DRILL: Advice("", RUN + "scheduled drill", UNATTENDED),
-    Cause.BACKUP_UNPROVEN: Advice("", RUN + "drill", STALE),
-    Cause.BACKUP_IMPOSSIBLE: Advice("", RUN + "identity", IDENTITY),
-    Cause.IDENTITY_NOT_STORED: Advice("", RUN + "identity stored=True", IDENTITY),
-    Cause.TIMEOUT: Advice("", RUN + "status timeout_s={subject}", UNCHECKED),
-    Cause.CHECK_FAILED: Advice("", RUN + "support", UNCHECKED),
-    Cause.REFUSED: Advice("", RUN + "plan", ROLLOUT),
-    Cause.RISKY: Advice("", RUN + "plan", ROLLOUT),
+    Cause.DRILL_FAILED: Advice("", RunnerCall("scheduled drill", "drill"), UNATTENDED),
+    Cause.DRILL: Advice("", RunnerCall("scheduled drill", "drill"), UNATTENDED),
+    Cause.BACKUP_UNPROVEN: Advice("", RunnerCall("drill", "drill"), STALE),
+    Cause.BACKUP_IMPOSSIBLE: Advice("", RunnerCall("identity"), IDENTITY),
+    Cause.IDENTITY_NOT_STORED: Advice("", RunnerCall("identity stored=True"), IDENTITY),
+    Cause.TIMEOUT: Advice("", RunnerCall("status timeout_s={subject}", "status"), UNCHECKED),
+    Cause.CHECK_FAILED: Advice("", RunnerCall("support", "support"), UNCHECKED),
+    Cause.REFUSED: Advice("", PLAN, ROLLOUT),
+    Cause.RISKY: Advice("", PLAN, ROLLOUT),
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
@@ -337,6 +349,7 @@ class Problem(TypedDict):
     cause: str
     message: str
     next: str  # a command
+    workflow: str  # that this command starts; "" if it starts none, only plans, or continues an operation
     runbook: str
 
 
@@ -349,14 +362,15 @@ class Finding(NamedTuple):
     component: str = ""  # the component on the same machine that this fault puts out of service
     needs: tuple[str, ...] = ()  # services whose failure explains it
     uncertain: bool = False  # the evidence is not enough to act on
-    command: str = ""  # a template that replaces the cause's, where that command cannot work
+    command: str | RunnerCall = ""  # a template that replaces the cause's, where that command cannot work
     section: str = ""  # likewise, of the runbook
 
     @classmethod
     def load(cls, fields: Sequence[Any]) -> "Finding":
         """Build a finding from the list that Salt delivers."""
         finding = cls(Cause(fields[0]), *fields[1:])
-        return finding._replace(needs=tuple(finding.needs))
+        command = finding.command if isinstance(finding.command, str) else RunnerCall(*finding.command)
+        return finding._replace(needs=tuple(finding.needs), command=command)
 
     def with_advice(self, sentence: str) -> "Finding":
         return self._replace(detail=f"{self.detail} {sentence}")
@@ -366,12 +380,17 @@ class Finding(NamedTuple):
         usual = TABLE[self.cause]
         advice = usual._replace(command=self.command or usual.command, section=self.section or usual.section)
         fields = {"node": machine, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
-        command = shell.filled(advice.command, **fields)
+        if isinstance(advice.command, RunnerCall):
+            command, workflow = RUN + shell.filled(advice.command.words, **fields), advice.command.workflow
+            command += f" cluster={cluster}" if cluster else ""
+        else:
+            command, workflow = shell.filled(advice.command, **fields), ""
         return {
             "nodes": [machine],
             "cause": self.cause.value,
             "message": f"{advice.summary} {self.detail}".strip(),
-            "next": f"{command} cluster={cluster}" if cluster and command.startswith(RUN) else command,
+            "next": command,
+            "workflow": workflow,
             "runbook": advice.section,
         }
 
@@ -484,7 +503,7 @@ def _is_waiting(finding: Finding) -> bool:
 
 def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None, known: Iterable[Problem] = ()) -> list[Problem]:
     """Turn findings into problems, the gravest first. Equal findings are merged, and consequences of others are dropped."""
-    groups: dict[tuple[str, ...], list[tuple[str, Finding]]] = {}
+    groups: dict[tuple[object, ...], list[tuple[str, Finding]]] = {}
     for machine, finding in sorted(roots(findings, known), key=lambda entry: list(Cause).index(entry[1].cause)):
         is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each controller has its own evidence of one fault
         key = (finding.cause, finding.subject, finding.command, "" if is_shared else finding.detail)

@@ -101,7 +101,7 @@ def plan(value: object) -> str:
     return value
 
 
-def _list_of(parser: Parser) -> Parser:
+def _list_of(parser: Parser) -> Callable[[object], list[str]]:
     def parse(value: object) -> list[str]:
         items = re.split(r"\s*,\s*", value.strip()) if isinstance(value, str) else listed(value)
         if not items or not all(isinstance(item, (str, int, float)) and item != "" for item in items):

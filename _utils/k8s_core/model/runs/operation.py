@@ -54,6 +54,7 @@ class Data(TypedDict, total=False):
     """Holds the values that a workflow stores with its operation."""
 
     must_finish: bool  # it cannot be abandoned
+    must_abandon: bool  # it cannot be continued, so its command abandons it
     resumable: bool  # a restore
     partial: bool  # an adoption: some component is not the formula's yet
     restored: str  # an adoption: the restore that has changed its controllers
@@ -146,13 +147,6 @@ def blocks(operation: Operation, workflow: Workflow) -> bool:
 
 def blocks_rollouts(operation: Operation) -> bool:
     return blocks(operation, Workflow.DEPLOY)
-
-
-def refuses(operation: Operation, command: str) -> bool:
-    """Tell whether an unfinished operation would block a command line, such as the advice on a problem."""
-    words = command.removeprefix("salt-run k8s_rollout.")
-    name = words.replace("scheduled renewal", "renew").replace("scheduled master-backup", "backup").partition(" ")[0]
-    return name in list(Workflow) and blocks(operation, Workflow(name))
 
 
 def is_fresh(moment: float, now: float) -> bool:

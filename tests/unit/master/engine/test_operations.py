@@ -72,7 +72,13 @@ def test_rotation_is_abandoned_only_when_its_rollout_can_run(is_partial):
     rotation = Operation(OperationKind.ROTATION, "rotation of ca", "salt-run k8s_rollout.rotate_ca ca")
     error = operations.blocked(rotation, [adoption, rotation], Request(Workflow.ABANDON))
     assert next_commands(error) == ([adoption.command] if is_partial else [])
-    assert not operation.refuses(rotation, adoption.command)
+
+
+def test_adoption_that_release_1_3_was_abandoning_is_advised_once(cluster):
+    abandon = "salt-run k8s_rollout.abandon adoption"
+    stored = {"kind": "adoption", "title": "adoption", "command": abandon, "subject": "", "began": 1, "updated": 1}
+    (cluster.state / operations.FILE).write_text(json.dumps({"operations": [stored | {"done": [], "data": {}, "paused": False}]}))
+    assert cluster.run("rotate_encryption").errors[0][0].count(abandon) == 1
 
 
 def test_silent_node_in_the_stop_leaves_the_others_serving(cluster):

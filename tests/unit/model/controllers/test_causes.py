@@ -1,5 +1,6 @@
 """The table of causes, the screen of the status, and what a repair plans."""
 
+import json
 import re
 from unittest.mock import Mock
 
@@ -7,13 +8,14 @@ import pytest
 
 from k8s_core.master.diagnosis import repair
 from k8s_core.master.diagnosis.repair import MoveDataAside, RestartApiServer
-from k8s_core.master.diagnosis.status import diagnose
+from k8s_core.master.diagnosis.status import diagnose, with_operations
 from k8s_core.master.engine.step import Report
 from k8s_core.master.minions import remote
 from k8s_core.master.report import status
 from k8s_core.model.config.schema import API, VERSION
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
+from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.request import Request, Workflow
 from k8s_core.model.runs.result import Outcome
 from tests.support import ROOT
@@ -49,6 +51,24 @@ def test_cause_has_command_and_section(cause):
     assert anchor in [re.sub("[,()]", "", heading.lower()).replace(" ", "-") for heading in headings]
     programs = r"salt c1 |salt-run k8s_rollout\.|kubectl |ssh root@c1 |tools/configure-master "
     assert re.match(programs, Finding(cause, subject="c1").problem("c1")["next"])
+
+
+@pytest.mark.parametrize("cause", Cause)
+def test_problem_names_the_workflow_that_its_command_starts(cause):
+    problem = Finding(cause, subject="c1").problem("c1")
+    command = re.match(r"salt-run k8s_rollout\.(?:scheduled )?([\w-]+)|", problem["next"])[1]
+    started = {"renewal": "renew", "master-backup": "backup"}.get(command, command)
+    assert problem["workflow"] == (started if started in list(Workflow) else "")
+
+
+def test_advice_that_an_operation_refuses_gives_way_to_that_operation():
+    delivered = json.loads(json.dumps(Finding(Cause.BACKUP, command=causes.DEPLOY)))  # as a controller sends it
+    found = problems(c1=[Finding.load(delivered)], c2=[Cause.RENEWAL, Cause.MASTER_BACKUP])
+    eviction = Operation(OperationKind.EVICTION, "eviction of c3", "salt-run k8s_rollout.evict c3")
+    assert {problem["cause"]: problem["next"] for problem in with_operations(found, [eviction], [], 10**9)} == {
+        **dict.fromkeys((Cause.UNFINISHED, Cause.BACKUP, Cause.RENEWAL), eviction.command),
+        Cause.MASTER_BACKUP: "salt-run k8s_rollout.scheduled master-backup",
+    }
 
 
 def test_no_problem_is_hidden_entirely():
