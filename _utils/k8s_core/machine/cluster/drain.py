@@ -43,8 +43,8 @@ def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
     with Client(api, TRIES) as client:
         owners = Owners(client)
         workloads = _Workloads(client, owners)
-        for key, debt in owed.items():
-            pods = workloads.pods(key)
+        for key in owed:
+            debt, pods = workloads.remaining(key, owed[key]), workloads.pods(key)
             if sum(map(debts.serves, pods)) >= debt["ready"]:
                 continue  # which spares the requests for its owner
             if lack := debts.shortfall(debt, owners.wish(WorkloadKey.parse(key).namespace, debt["owners"]), pods):
@@ -87,7 +87,8 @@ def _evict_round(api: Instance, pods: Sequence[Object], forced: Collection[str],
     """Evict the pods that may go now, and return each pod with the reason why it is still there."""
     occupied = {pod["spec"]["nodeName"] for pod in pods if _is_unmanaged(pod)} - {*forced}
     holds, due = dict[str, Hold](), dict[str, Object]()
-    for pod in pods:
+    # A StatefulSet recreates no member while a lower one is not ready, so the highest goes first.
+    for pod in sorted(pods, key=lambda pod: (len(pod["metadata"]["name"]), pod["metadata"]["name"]), reverse=True):
         uid = pod["metadata"]["uid"]
         if pod["spec"]["nodeName"] in occupied:
             holds[uid] = _hold_beside_unmanaged(pod)
@@ -114,26 +115,41 @@ class _Workloads:
 
     def __init__(self, client: Client, owners: Owners) -> None:
         self._client, self._owners = client, owners
-        self._pods: dict[str, dict[str, list[Object]]] = {}
+        self._listed: dict[str, list[Object]] = {}  # by namespace
+        self._pods: dict[str, list[Object]] = collections.defaultdict(list)  # by workload
+
+    def in_namespace(self, namespace: str) -> list[Object]:
+        """Return all pods of a namespace."""
+        if namespace not in self._listed:
+            self._listed[namespace] = [*self._client.items(f"/api/v1/namespaces/{namespace}/pods")]
+            for pod in self._listed[namespace]:
+                # The debts of release 1.3 name a ReplicaSet, not its Deployment.
+                for key in {drain.replica_of(pod), drain.workload_of(pod)}:
+                    self._pods[key].append(pod)
+        return self._listed[namespace]
 
     def pods(self, key: str) -> list[Object]:
-        """Return the pods of a workload that have not ended. The debts of release 1.3 name a ReplicaSet, not its Deployment."""
-        namespace = WorkloadKey.parse(key).namespace
-        if namespace not in self._pods:
-            self._pods[namespace] = collections.defaultdict(list)
-            for pod in self._client.items(f"/api/v1/namespaces/{namespace}/pods"):
-                if not drain.has_ended(pod):
-                    for own in {drain.replica_of(pod), drain.workload_of(pod)}:
-                        self._pods[namespace][own].append(pod)
-        return self._pods[namespace][key]
+        """Return the pods of a workload that have not ended."""
+        return [pod for pod in self._all(key) if not drain.has_ended(pod)]
+
+    def remaining(self, key: str, debt: Debt) -> Debt:
+        return debts.remaining(debt, self._completed(key))
 
     def debts_for(self, pods: Sequence[Object]) -> dict[str, Debt]:
         """Return what the eviction of these pods would owe."""
         result = {}
         for key, pod in {drain.replica_of(pod): pod for pod in pods if debts.is_owed(pod)}.items():
             chain = self._owners.chain(pod)
-            result[key] = debts.new(self.pods(key), self._owners.wish(pod["metadata"]["namespace"], chain), chain)
+            wish = self._owners.wish(pod["metadata"]["namespace"], chain)
+            result[key] = debts.new(self.pods(key), self._completed(key), wish, chain)
         return result
+
+    def _completed(self, key: str) -> int:
+        return sum(map(debts.has_completed, self._all(key)))
+
+    def _all(self, key: str) -> list[Object]:
+        self.in_namespace(WorkloadKey.parse(key).namespace)
+        return self._pods[key]
 
 
 class _Floors:
@@ -153,39 +169,56 @@ class _Floors:
             return True
         counts, waits = self._count(pod), functools.partial(self._waits_only_for, node)
         if node not in self._unpaced:
-            here = floor.with_waiting(counts, self._workloads.pods(key), self._owed.get(key), self._now, waits)
+            here = floor.with_waiting(counts, self._workloads.pods(key), self._debt(key), self._now, waits)
             if not drain.spare(here):
                 return False
         self._counts[key] = counts._replace(ready=counts.ready - 1)
         return True
 
     def explained(self, pod: Object, hold: Hold) -> Hold:
-        """Return a hold with the sibling that is its cause, if the floor or a budget holds a pod of a workload that is short."""
+        """Return a hold with the pod that is its cause, if the floor or a budget holds a pod because another is not ready."""
         if hold.cause not in ("paced", "budget") or not debts.is_owed(pod):
             return hold
-        counts, siblings = self._count(pod), self._workloads.pods(drain.replica_of(pod))
-        if counts.ready >= counts.wanted:
-            return hold
+        key = drain.replica_of(pod)
+        counts, siblings = self._count(pod), self._workloads.pods(key)
+        if counts.ready < counts.wanted:
+            culprit = debts.describe(key, debts.lack(siblings, counts.wanted))
+        else:  # one budget may cover several workloads, such as the monitors of Ceph
+            siblings = self._in_budget_of(pod)
+            counts = Counts(is_stateful=True, wanted=len(siblings), ready=sum(map(debts.serves, siblings)))
+            if counts.ready == counts.wanted:
+                return hold
+            culprit = f"In the same budget, {debts.cause(siblings)}"
         here = sum(1 for own in siblings if debts.serves(own) and own["spec"]["nodeName"] == pod["spec"]["nodeName"])
-        culprit = debts.describe(drain.replica_of(pod), debts.lack(siblings, counts.wanted))
         return hold._replace(culprit=culprit, is_vital=not drain.survives(counts, here))
+
+    def _debt(self, key: str) -> Debt | None:
+        return self._workloads.remaining(key, self._owed[key]) if key in self._owed else None
 
     def _count(self, pod: Object) -> Counts:
         key = drain.replica_of(pod)
         if key not in self._counts:
-            debt = self._owed.get(key)
+            debt = self._debt(key)
             wish = self._owners.wish(pod["metadata"]["namespace"], debt["owners"] if debt else self._owners.chain(pod))
             self._counts[key] = floor.count(key, self._workloads.pods(key), wish, debt, self._now)
         return self._counts[key]
 
     def _has_budget(self, key: str) -> bool:
         """Tell whether budgets cover all the ready pods of a workload."""
-        namespace = WorkloadKey.parse(key).namespace
+        return all(self._budgets_of(pod) for pod in self._workloads.pods(key) if debts.serves(pod))
+
+    def _in_budget_of(self, pod: Object) -> list[Object]:
+        """Return the pods that share a budget with this one, and have not ended."""
+        selectors, others = self._budgets_of(pod), self._workloads.in_namespace(pod["metadata"]["namespace"])
+        return [own for own in others if not drain.has_ended(own) and any(_selects(selector, own) for selector in selectors)]
+
+    def _budgets_of(self, pod: Object) -> list[Object]:
+        """Return the selectors of the budgets that cover a pod."""
+        namespace = pod["metadata"]["namespace"]
         if namespace not in self._selectors:
             budgets = self._client.items(f"/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets")
             self._selectors[namespace] = [own["spec"]["selector"] for own in budgets if own["spec"].get("selector") is not None]
-        labels = (pod["metadata"].get("labels", {}) for pod in self._workloads.pods(key) if debts.serves(pod))
-        return all(any(displacement.matches(selector, own) for selector in self._selectors[namespace]) for own in labels)
+        return [selector for selector in self._selectors[namespace] if _selects(selector, pod)]
 
     def _waits_only_for(self, name: str, pod: Object) -> bool:
         uid = pod["metadata"]["uid"]
@@ -196,6 +229,10 @@ class _Floors:
     @functools.cached_property
     def _nodes(self) -> dict[str, NodeObject]:
         return nodes.listed(self._client.api)
+
+
+def _selects(selector: Object, pod: Object) -> bool:
+    return displacement.matches(selector, pod["metadata"].get("labels", {}))
 
 
 def _evict(api: Instance, pod: Object) -> Hold:

@@ -1,6 +1,7 @@
 """Read the owners of pods, of any API group, and how many pods they want."""
 
 from collections.abc import Sequence
+from urllib.parse import quote
 
 from k8s_core.errors import suppress
 from k8s_core.machine.clients.apiserver import ApiError, Client, Object
@@ -19,16 +20,17 @@ class Owners:
         self._resources: dict[str, tuple[str, list[Object]]] = {}
 
     def chain(self, pod: Object) -> list[Owner]:
-        """Return the object of a pod's workload, then the owner of that, and so on, as far as they can be read."""
+        """Return the object of a pod's workload, then the owner of that, and so on; [] if the first cannot be read."""
         namespace, kind, name = WorkloadKey.parse(drain.replica_of(pod))
-        chain, child = list[Owner](), pod
+        chain, child, is_complete = list[Owner](), pod, False
         with suppress(ApiError):
             while len(chain) < MAX_DEPTH and (reference := drain.controller(child)):
                 chain.append(Owner(apiVersion=reference["apiVersion"], kind=reference["kind"], name=reference["name"]))
                 child = self._client.find(self._locate(namespace, chain[-1])[0]) or {"metadata": {}}
+            is_complete = True
         # A Deployment replaces its ReplicaSets, so their wishes say nothing.
         start = next((index for index, owner in enumerate(chain) if (owner["kind"], owner["name"]) == (kind, name)), 0)
-        return chain[start:]
+        return chain[start:] if is_complete or start + 1 < len(chain) else []
 
     def wish(self, namespace: str, chain: Sequence[Owner]) -> Wish:
         """Return how many pods the first of a chain of owners wants. That is unknown if an owner cannot be read."""
@@ -50,13 +52,14 @@ class Owners:
             if resource["kind"] == owner["kind"] and "/" not in resource["name"]:
                 scope = f"{root}/namespaces/{namespace}" if resource["namespaced"] else root
                 has_scale = any(other["name"] == f"{resource['name']}/scale" for other in resources)
-                return f"{scope}/{resource['name']}/{owner['name']}", has_scale
+                return f"{scope}/{resource['name']}/{quote(owner['name'], safe='')}", has_scale
         raise ApiError(root, 404, f"it has no kind {owner['kind']}")
 
     def _discover(self, version: str) -> tuple[str, list[Object]]:
         """Return the path and the resources of a group's version. A reference keeps its version after the API has dropped it."""
-        root = f"/apis/{version}" if "/" in version else f"/api/{version}"
+        group = quote(version.rpartition("/")[0], safe="")
+        root = f"/apis/{group}/{quote(version.rpartition('/')[2], safe='')}" if group else "/api/v1"
         if not (document := self._client.find(root)):
-            root = f"/apis/{self._client.call(root.rpartition('/')[0])['preferredVersion']['groupVersion']}"
+            root = f"/apis/{self._client.call(f'/apis/{group}').get('preferredVersion', {}).get('groupVersion')}"
             document = self._client.call(root)
         return root, document.get("resources") or []

@@ -2,7 +2,7 @@
 This module defines what a drain owes to a workload, and decides when that is settled.
 
 A debt is the number of ready pods that a workload had before the first eviction. Only ready pods settle it, or a lower wish of
-the workload's owner. Time never does.
+the workload's owner. Time never does. If the owner names no number, a pod that runs to a successful end also counts.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ class Wish(NamedTuple):
     """Says how many pods the owner of a workload wants."""
 
     pods: int | None = None  # None if that is not known
-    is_exact: bool = False  # False for a custom resource's bare ``spec.replicas``, which may count shards or groups of pods
+    is_exact: bool = False  # False for a guess, such as a bare ``spec.replicas``, which may count shards or groups of pods
     refused_since: float | None = None  # since when it cannot create pods, for example because of a quota
 
 
@@ -38,6 +38,7 @@ class Debt(TypedDict):
 
     ready: int
     wish: int | None  # at that time
+    completed: int  # its pods that had run to a successful end by then
     owners: list[Owner]  # the workload's own object, then the owner of that, and so on
 
 
@@ -67,19 +68,33 @@ def is_owed(pod: Pod) -> bool:
     return bool(drain.replica_of(pod)) and serves(pod) and not drain.stays(pod) and not drain.ends_by_itself(pod)
 
 
-def new(pods: Sequence[Pod], wish: Wish, owners: Sequence[Owner]) -> Debt:
+def has_completed(pod: Pod) -> bool:
+    """Tell whether a pod has done its task. One that exits in good order at an eviction or a shutdown has the same phase."""
+    is_disturbed = drain.is_leaving(pod) or node_gate.condition(pod, "DisruptionTarget").get("status") == "True"
+    return drain.may_end(pod) and pod.get("status", {}).get("phase") == "Succeeded" and not is_disturbed
+
+
+def new(pods: Sequence[Pod], completed: int, wish: Wish, owners: Sequence[Owner]) -> Debt:
     """Return the debt to a workload with these pods. Those beyond its wish are leaving anyway, by a rollout or by scaling."""
     ready = sum(map(serves, pods))
     if wish.is_exact and wish.pods is not None:
         ready = min(ready, wish.pods)
-    return {"ready": ready, "wish": wish.pods, "owners": [*owners]}
+    return {"ready": ready, "wish": wish.pods, "completed": completed, "owners": [*owners]}
+
+
+def remaining(debt: Debt, completed: int) -> Debt:
+    """Return a debt less the pods that have completed since, given how many have in all. Nothing replaces a finished task."""
+    if debt["wish"] is not None or completed <= debt["completed"]:
+        return debt
+    return debt | {"ready": max(debt["ready"] - (completed - debt["completed"]), 0), "completed": completed}
 
 
 def needed(debt: Debt, wish: Wish) -> int:
-    """Return how many ready pods settle a debt."""
-    if wish.pods is None or (debt["wish"] is not None and wish.pods >= debt["wish"]):
+    """Return how many ready pods settle a debt. A wish that is not exact counts only if it has fallen."""
+    if wish.pods is None:
         return debt["ready"]
-    return min(debt["ready"], wish.pods)
+    has_fallen = debt["wish"] is not None and wish.pods < debt["wish"]
+    return min(debt["ready"], wish.pods) if wish.is_exact or has_fallen else debt["ready"]
 
 
 def shortfall(debt: Debt, wish: Wish, pods: Sequence[Pod]) -> Shortfall | None:
@@ -113,13 +128,14 @@ def cause(pods: Sequence[Pod]) -> str:
 
 def wish_of(owner: Object, scale: Object | None) -> Wish:
     """Return the wish of an owner that exists. ``scale`` is its subresource of that name, if it has one."""
-    spec, failure = owner.get("spec") or {}, _true_conditions(owner).get("ReplicaFailure")
-    if _is_finished(owner) or spec.get("runStrategy") == "Halted" or spec.get("running") is False:  # the last two: KubeVirt
-        return Wish(0, is_exact=True)
     if scale is not None:
-        since = clock.epoch(failure["lastTransitionTime"]) if failure and failure.get("lastTransitionTime") else None
-        return Wish(scale.get("spec", {}).get("replicas", 0), is_exact=True, refused_since=since)  # the API omits a 0
-    return Wish(spec["replicas"]) if isinstance(spec.get("replicas"), int) else Wish()
+        pods = scale.get("spec", {}).get("replicas", 0)  # the API omits a 0
+        return Wish(pods, is_exact=True, refused_since=_refused_since(owner))
+    spec = _section(owner, "spec")
+    if isinstance(spec.get("replicas"), int):
+        return Wish(spec["replicas"])
+    is_halted = spec.get("runStrategy") == "Halted" or spec.get("running") is False  # a VirtualMachine of KubeVirt
+    return Wish(0, is_exact=True) if is_halted or _is_finished(owner) else Wish()
 
 
 def wish_after_deletion(name: str, parent: Object, wish: Wish) -> Wish:
@@ -130,23 +146,27 @@ def wish_after_deletion(name: str, parent: Object, wish: Wish) -> Wish:
     purpose, or replaces it under a new name. Then the workload wishes nothing once the parent has all its replicas.
     """
     if parent["metadata"]["name"] == name:
-        return Wish(wish.pods)
-    ready = (parent.get("status") or {}).get("readyReplicas")
+        return wish if wish.pods == 0 else Wish()  # the parent's number may count something else
+    ready = _section(parent, "status").get("readyReplicas")
     is_short = isinstance(ready, int) and ready < (wish.pods or 0)
     return Wish() if is_short else Wish(0, is_exact=True)
 
 
 def _is_finished(owner: Object) -> bool:
     """Tell whether an owner has done its task. Its phase does not tell: an evicted virtual machine has "Succeeded", too."""
-    is_complete = bool({"Complete", "Succeeded"} & _true_conditions(owner).keys())
-    return is_complete or bool((owner.get("status") or {}).get("completionTime"))
+    return bool(_section(owner, "status").get("completionTime"))
 
 
-def _true_conditions(owner: Object) -> dict[str, Object]:
-    """Return the conditions that hold, by type. A custom resource may have anything under that name."""
-    conditions = (owner.get("status") or {}).get("conditions")
-    entries = [entry for entry in conditions if isinstance(entry, dict)] if isinstance(conditions, list) else []
-    return {entry.get("type", ""): entry for entry in entries if entry.get("status") == "True"}
+def _section(owner: Object, name: str) -> Object:
+    """Return an object's ``spec`` or ``status``. A custom resource may have anything under these names."""
+    section = owner.get(name)
+    return section if isinstance(section, dict) else {}
+
+
+def _refused_since(owner: Object) -> float | None:
+    """Return since when a Deployment or a ReplicaSet cannot create pods; None if it can."""
+    failure = node_gate.condition(owner, "ReplicaFailure") if owner.get("apiVersion") == "apps/v1" else {}
+    return clock.epoch(failure["lastTransitionTime"]) if failure.get("status") == "True" else None
 
 
 def merged(earlier: Mapping[str, Debt], later: Mapping[str, Debt]) -> dict[str, Debt]:
@@ -162,7 +182,7 @@ def of_baseline(baseline: Baseline) -> dict[str, Debt]:
         _, kind, name = WorkloadKey.parse(key)
         if workload["ready"] and kind != "DaemonSet":
             owners = [Owner(apiVersion="apps/v1", kind=kind, name=name)] if workload["generation"] else []
-            result[key] = {"ready": workload["ready"], "wish": None, "owners": owners}
+            result[key] = {"ready": workload["ready"], "wish": workload["desired"], "completed": 0, "owners": owners}
     return result
 
 

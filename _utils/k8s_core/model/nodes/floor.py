@@ -37,9 +37,10 @@ def with_waiting(counts: Counts, pods: Sequence[Pod], debt: Debt | None, now: fl
     """
     Return the counts with the replacements that have to wait for the node that is being drained, which ``waits`` tells.
 
-    A pod that had no node before the drain is no replacement.
+    The pods that count as down are the oldest that fail, and are no replacements.
     """
-    unplaced = [pod for pod in pods if drain.is_unschedulable(pod) and (debt or not _is_down(pod, now))]
+    failing = sorted((pod for pod in pods if _is_down(pod, now)), key=lambda pod: pod["metadata"].get("creationTimestamp", ""))
+    unplaced = [pod for pod in pods if drain.is_unschedulable(pod) and pod not in failing[: counts.down]]
     lost = (min(debt["ready"], counts.wanted) if debt else counts.wanted - counts.down) - counts.ready
     return counts._replace(waiting=min(sum(map(waits, unplaced)), lost)) if lost > 0 else counts
 
