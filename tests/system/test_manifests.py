@@ -1,10 +1,7 @@
 """Files of manifests against a real API server on the loopback. These tests need no nodes."""
 
-import contextlib
 import itertools
 import json
-import socket
-import subprocess
 
 import pytest
 import yaml
@@ -15,12 +12,12 @@ from k8s_core.machine.cluster import manifests, objects
 from k8s_core.machine.generation import difference, live
 from k8s_core.model.checks import pod_security
 from k8s_core.model.checks.pod_security import LABEL
-from k8s_core.model.config.derive.pod_security import FILE, FLAG, document
+from k8s_core.model.config.derive.pod_security import FILE
 from k8s_core.model.objects import outcome
 from k8s_core.system import pillar, waiting
-from tests.support import TIMEOUT_S
+from tests.support import TIMEOUT_S, loopback_api
+from tests.support.loopback_api import API
 
-API = {"name": "kube-apiserver", "address": "127.0.0.1", "port": 0}
 NUMBERS = itertools.count()
 CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {}}}\ndata: {}\n---\n"
 POD = "{metadata: {labels: {a: b}}, spec: {restartPolicy: POLICY, containers: [{name: main, image: 'IMAGE'}]}}"
@@ -45,46 +42,10 @@ def widget(group, fields="size: 1"):
     return f"apiVersion: {group}/v1\nkind: Widget\nmetadata: {{name: one}}\n{fields}\n---\n"
 
 
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
-
-
 @pytest.fixture(scope="module")
 def client(real_binaries, authorities, material, tmp_path_factory):
-    """A client of the API server, which the formula takes for the live one."""
-    directory, port, etcd = tmp_path_factory.mktemp("api"), free_port(), f"http://127.0.0.1:{free_port()}"
-    serving, proxy = (
-        authorities["kubernetes"].issue("api", ["serverAuth"], ["127.0.0.1"]),
-        authorities["front-proxy"].issue("proxy"),
-    )
-    texts = {
-        "tls-cert-file": serving.crt, "tls-private-key-file": serving.key, "client-ca-file": authorities["kubernetes"].crt,
-        "proxy-client-cert-file": proxy.crt, "proxy-client-key-file": proxy.key,
-        "requestheader-client-ca-file": authorities["front-proxy"].crt,
-        "service-account-key-file": material["service-account.pub"],
-        "service-account-signing-key-file": material["service-account.key"],
-        FLAG: yaml.safe_dump(document(is_enforced=True)),
-    }  # fmt: skip
-    for name, text in texts.items():
-        (directory / name).write_text(text)
-    flags = {name: str(directory / name) for name in texts} | {
-        "etcd-servers": etcd, "bind-address": "127.0.0.1", "advertise-address": "127.0.0.1", "secure-port": port,
-        "allow-privileged": "true", "endpoint-reconciler-type": "none", "disable-admission-plugins": "ServiceAccount",
-        "service-account-issuer": "https://issuer", "service-cluster-ip-range": "10.32.0.0/16",
-        "requestheader-username-headers": "X-Remote-User", "requestheader-group-headers": "X-Remote-Group",
-    }  # fmt: skip
-    of_etcd = {"data-dir": directory / "data", "listen-client-urls": etcd, "advertise-client-urls": etcd}
-    of_etcd["listen-peer-urls"] = f"http://127.0.0.1:{free_port()}"
-    with contextlib.ExitStack() as stack:
-        for program, own in {"etcd": of_etcd, "kube-apiserver": flags}.items():
-            command = [real_binaries[program], *(f"--{flag}={value}" for flag, value in own.items())]
-            stack.callback(stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL)).kill)
-        patch = stack.enter_context(pytest.MonkeyPatch.context())
-        patch.setattr(live, "flags", lambda api: flags)
-        patch.setattr(live, "authority", lambda *_: flags["client-ca-file"])
-        assert waiting.until(lambda: apiserver.is_ready(API), TIMEOUT_S, 1)
-        yield apiserver.Client(API)
+    with loopback_api.running(real_binaries, authorities, material, tmp_path_factory.mktemp("api")) as running:
+        yield running
 
 
 @pytest.fixture(scope="module")

@@ -1,0 +1,58 @@
+"""Runs a real API server and its etcd on the loopback, for tests that need no nodes."""
+
+import contextlib
+import socket
+import subprocess
+
+import pytest
+import yaml
+
+from k8s_core.machine.clients import apiserver
+from k8s_core.machine.generation import live
+from k8s_core.model.config.derive.pod_security import FLAG, document
+from k8s_core.system import waiting
+from tests.support import TIMEOUT_S
+
+API = {"name": "kube-apiserver", "address": "127.0.0.1", "port": 0}
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+@contextlib.contextmanager
+def running(real_binaries, authorities, material, directory):
+    """Yield a client of the API server, which the formula takes for the live one."""
+    port, etcd = free_port(), f"http://127.0.0.1:{free_port()}"
+    serving, proxy = (
+        authorities["kubernetes"].issue("api", ["serverAuth"], ["127.0.0.1"]),
+        authorities["front-proxy"].issue("proxy"),
+    )
+    texts = {
+        "tls-cert-file": serving.crt, "tls-private-key-file": serving.key, "client-ca-file": authorities["kubernetes"].crt,
+        "proxy-client-cert-file": proxy.crt, "proxy-client-key-file": proxy.key,
+        "requestheader-client-ca-file": authorities["front-proxy"].crt,
+        "service-account-key-file": material["service-account.pub"],
+        "service-account-signing-key-file": material["service-account.key"],
+        FLAG: yaml.safe_dump(document(is_enforced=True)),
+    }  # fmt: skip
+    for name, text in texts.items():
+        (directory / name).write_text(text)
+    flags = {name: str(directory / name) for name in texts} | {
+        "etcd-servers": etcd, "bind-address": "127.0.0.1", "advertise-address": "127.0.0.1", "secure-port": port,
+        "allow-privileged": "true", "endpoint-reconciler-type": "none", "disable-admission-plugins": "ServiceAccount",
+        "service-account-issuer": "https://issuer", "service-cluster-ip-range": "10.32.0.0/16",
+        "requestheader-username-headers": "X-Remote-User", "requestheader-group-headers": "X-Remote-Group",
+    }  # fmt: skip
+    of_etcd = {"data-dir": directory / "data", "listen-client-urls": etcd, "advertise-client-urls": etcd}
+    of_etcd["listen-peer-urls"] = f"http://127.0.0.1:{free_port()}"
+    with contextlib.ExitStack() as stack:
+        for program, own in {"etcd": of_etcd, "kube-apiserver": flags}.items():
+            command = [real_binaries[program], *(f"--{flag}={value}" for flag, value in own.items())]
+            stack.callback(stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL)).kill)
+        patch = stack.enter_context(pytest.MonkeyPatch.context())
+        patch.setattr(live, "flags", lambda api: flags)
+        patch.setattr(live, "authority", lambda *_: flags["client-ca-file"])
+        assert waiting.until(lambda: apiserver.is_ready(API), TIMEOUT_S, 1)
+        yield apiserver.Client(API)
