@@ -557,8 +557,9 @@ class WaveCondition(TypedDict, total=False):
     #: list.
     field: Annotated[str, condition_values.field]
     #: Every object must have one of these values, in upper or lower case. Write either this key or `none_of`.
-    one_of: Annotated[list[str], condition_values.field_values]
-    none_of: Annotated[list[str], condition_values.field_values]  #: No object may have one of these values.
+    one_of: Annotated[list[str], condition_values.allowed_values]
+    #: No object may have one of these values, which cannot contain spaces. A missing field counts as `0` and as `false`.
+    none_of: Annotated[list[str], condition_values.forbidden_values]
     stable_s: Annotated[float, seconds]  #: How long the condition has to hold without a break. Default: 0.
     #: How long to wait before each wave, including `stable_s`. If the wait times out, the run stops. Default: 1800.
     timeout_s: Annotated[float, timeout]

@@ -10,6 +10,9 @@ from k8s_core.model.config.sections import WaveCondition
 from k8s_core.model.keys.review import name_of
 
 MAX_OBJECTS, MAX_VALUE_CHARS = 10, 80  # a rebuild can involve thousands of volumes
+# YAML turns these words of a condition into booleans, so an object's value has to be read in the same way.
+BOOLEANS = {"yes": "true", "on": "true", "no": "false", "off": "false"}
+OMITTED = {"0", "false", ""}  # Kubernetes leaves out most fields that have these values, such as readyReplicas
 
 
 def collection(condition: WaveCondition) -> str:
@@ -45,14 +48,18 @@ def unmet(condition: WaveCondition, objects: Iterable[Mapping[str, Any]] | None)
 
 def _objection(condition: WaveCondition, value: object) -> str:
     """Return what is wrong with one object's value; "" if nothing is."""
+    listed = {*map(_comparable, condition["one_of"] if "one_of" in condition else condition["none_of"])}
     if value is None:
-        return "lacks the field" if "one_of" in condition else ""
+        return "lacks the field" if "one_of" in condition or listed & OMITTED else ""
     if isinstance(value, (Mapping, list)):
         return f"has a {'list' if isinstance(value, list) else 'dictionary'} there, and not a single value"
-    # Case is ignored, because YAML turns the True of a status condition into a boolean.
-    listed = condition["one_of"] if "one_of" in condition else condition["none_of"]
-    is_listed = _text(value).lower() in map(str.lower, listed)
+    is_listed = _comparable(_text(value)) in listed
     return "" if is_listed == ("one_of" in condition) else f"is {_shown(_text(value))}"
+
+
+def _comparable(text: str) -> str:
+    """Return a value without what YAML does not keep. It turns the True of a status condition into a boolean, for example."""
+    return BOOLEANS.get(text.lower(), text.lower())
 
 
 def _value(entry: Mapping[str, Any], field: str) -> object:

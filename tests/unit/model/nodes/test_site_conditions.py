@@ -1,8 +1,10 @@
 """Which objects meet a site's own condition, and which conditions the pillar may declare."""
 
 import pytest
+import salt.utils.yaml
 
 from k8s_core.errors import ConfigError
+from k8s_core.model.config.parse import spellings
 from k8s_core.model.nodes import site_conditions
 
 OBJECTS = {"api_version": "example.com/v1", "resource": "disks", "field": "status.state"}
@@ -23,6 +25,7 @@ def disks(*states):
         (NONE_OF, ["good", "Bad"], ["d1 is Bad"]),
         (OBJECTS | {"one_of": ["0", "false"]}, [0, False], []),
         (OBJECTS | {"none_of": ["0", "false"]}, [0, False, 1], ["d0 is 0", "d1 is false"]),
+        (OBJECTS | {"none_of": ["0"]}, [2, None], ["d1 lacks the field"]),
     ],
 )
 def test_each_object_with_a_wrong_value_is_named(condition, states, reasons):
@@ -76,6 +79,33 @@ def test_pillar_takes_the_usual_spellings_and_null_removes_an_entry(resolve):
 
 
 @pytest.mark.parametrize(
+    ("line", "good", "bad"),
+    [
+        ("none_of: [Off]", "On", "Off"),
+        ("none_of: no", "yes", "No"),
+        ("none_of: ['Off']", "On", "off"),
+        ("one_of: [On]", "On", "Off"),
+        ("one_of: [True]", "True", "Unknown"),
+        ("none_of: degraded, faulted", "healthy", "faulted"),
+        ("none_of: ['degraded,faulted']", "healthy", "faulted"),
+        ("none_of: ['1.10']", "1.1", "1.10"),
+        ("one_of: [Cluster in healthy state]", "Cluster in healthy state", "healthy"),
+        ("one_of: Cluster in healthy state", "Cluster in healthy state", "Cluster"),
+    ],
+)
+def test_condition_means_what_was_written(resolve, line, good, bad):
+    config = resolve({"worker": {"between_waves": {"disks": OBJECTS | salt.utils.yaml.safe_load(line)}}}, node=None)
+    (reason,) = site_conditions.unmet(config["worker"]["between_waves"]["disks"], disks(good, bad))
+    assert reason.startswith("d1 ")
+
+
+@pytest.mark.parametrize("value", ["010", "0x1F", "1_000", "12:30", "+1", "Off", "True", "10", "'010'"])
+def test_number_that_loses_its_spelling_is_named(value):
+    losses = spellings.losses(f"kubernetes_controller:\n  worker:\n    between_waves:\n      disks:\n        none_of: [{value}]")
+    assert [loss.line for loss in losses] == ([] if value in ("Off", "True", "10", "'010'") else [5])
+
+
+@pytest.mark.parametrize(
     ("keys", "place", "words"),
     [
         ({"resource": None}, ":resource", "missing"),
@@ -89,6 +119,10 @@ def test_pillar_takes_the_usual_spellings_and_null_removes_an_entry(resolve):
         ({"none_of": ["bad"]}, "", "has one_of and none_of"),
         ({"one_of": []}, ":one_of", "is empty"),
         ({"one_of": [{"a": 1}]}, ":one_of", "expected a text"),
+        ({"one_of": [1.10]}, ":one_of", "Quote it"),
+        *(({"one_of": None, "none_of": value}, ":none_of", "is empty") for value in ([], ",")),
+        *(({"one_of": None, "none_of": value}, ":none_of", "with commas") for value in ("a b", ["a b"], ["a - b"], "a\nb\n")),
+        *(({"one_of": None, "none_of": value}, ":none_of", "never match") for value in ("a|b", "a;b", "a*", "!a", ">0", "[a]")),
         ({"timeout": 5}, ":timeout", "nearest: timeout_s"),
         ({"timeout_s": 0}, ":timeout_s", "more than 0"),
         ({"stable_s": "soon"}, ":stable_s", "a number of seconds"),

@@ -2,15 +2,18 @@
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from k8s_core.model.config.grammar import values
-from k8s_core.model.config.grammar.kinds import Many, Place, Scalar, TableEntry
+from k8s_core.model.config.grammar.kinds import Invalid, Many, Place, Scalar, TableEntry, outline
 from k8s_core.model.config.grammar.values import DNS_LABEL
 
 TIMEOUT_S, STABLE_S = 1800, 0  # the defaults of an entry
 # One part of a field's path: a key, and for a list the key and value that select one of its items.
 PART = r"([\w-]+)(?:\[([\w-]+)=([\w./-]+)\])?"
+# What a list, a pattern or a comparison leaves in a single value. No object has such a value.
+SYNTAX = re.compile(r"""[][{}|;*"']|^[!<>=^~]""")
 
 
 class ConditionEntry(TableEntry):
@@ -32,7 +35,24 @@ def _field(value: Any) -> str:
 
 def _value(value: Any) -> str:
     """Return a value as text, even if YAML has read it as a boolean or an integer."""
+    if isinstance(value, float):
+        raise Invalid(f"YAML reads this as the number {value}, which may not be its spelling. Quote it")
     return str(value).lower() if isinstance(value, int) else str(values.word(value))
+
+
+def _forbidden_value(value: Any) -> str:
+    """Parse a value of ``none_of``. One that is not meant literally would never match, so the condition could never fail."""
+    text = _value(value)
+    if SYNTAX.search(text):
+        raise Invalid(
+            f"{outline(text)} is compared as it is, so it would never match. List each value, as in [degraded, faulted]"
+        )
+    if len(text.split()) > 1:
+        raise Invalid(
+            f"{outline(text)} is a single value. Separate several with commas, as in [degraded, faulted]. If the field's values "
+            "contain spaces, list the good ones in one_of"
+        )
+    return text
 
 
 name = values.matching("the name of a condition: letters, digits, _ and -", r"\w[\w-]{0,62}", clean=values.minion.function)
@@ -44,7 +64,6 @@ namespace = values.optional(values.matching("the name of a namespace", DNS_LABEL
 field = values.matching(
     "a path such as status.phase or status.conditions[type=Ready].status", rf"\.?{PART}(\.{PART}){{0,19}}", clean=_field
 )
-field_values = Many(
-    Scalar("a text, a whole number or a boolean", _value, {"type": ["string", "integer", "boolean"]}),
-    required=True,
-)
+VALUE = Scalar("a text, a whole number or a boolean", _value, {"type": ["string", "integer", "boolean"]})
+allowed_values = Many(VALUE, required=True)
+forbidden_values = Many(replace(VALUE, function=_forbidden_value), required=True)

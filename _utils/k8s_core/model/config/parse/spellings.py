@@ -27,6 +27,8 @@ NAMED = re.compile(rf"(?:{CLUSTERS}|{PILLAR}:(?:controllers|workers|pools|backup
 TEXTS = re.compile(
     rf"{PILLAR}:(?:worker|(?:workers|pools):[^:]+):(?:(?:flags:node-)?labels:[^:]+|.*[tT]aints:value|.*:username):"
 )
+# Where values are compared with those of objects. That comparison allows for each spelling of a boolean.
+COMPARED = re.compile(rf"{PILLAR}:worker:between_waves:[^:]+:(?:one|none)_of:")
 # Where a key without a value is more likely unfinished than meant to remove something, with what it needs.
 ENTRIES = {
     re.compile(rf"{PILLAR}:workers:[^:]+:"): "its address",
@@ -68,7 +70,7 @@ def losses(text: str, prefix: str = "") -> list[Loss]:
                     if pattern.fullmatch(place) and not _is_stray(place):
                         message = f"{path} has no value, so it is removed. Write {advice}, or null if you mean that."
                         results.append(Loss(line, False, message))
-            elif not is_key and TEXTS.fullmatch(place):
+            elif not is_key and (TEXTS.fullmatch(place) or COMPARED.fullmatch(place)):
                 if not _is_kept_or_refused(place, event.value) and (reading := _reading(event.value, False, False)):
                     results.append(Loss(line, False, f"{path} YAML reads this as {reading}, not as written. Quote it."))
             elif not is_key and place.startswith(f"{PILLAR}:") and re.fullmatch(r"0[0-7]*[1-7][0-7]+", event.value):
@@ -88,7 +90,7 @@ def _is_kept_or_refused(place: str, value: str) -> bool:
     """Tell whether a value needs no note. The table of the pillar refuses a fraction, except in flags and files."""
     if re.fullmatch(r"[0-9]+\.[0-9]+", value):
         return str(float(value)) == value or not re.search(":(flags|files|containerd):", place)
-    return value in ("true", "false")
+    return value in ("true", "false") or (value.isalpha() and bool(COMPARED.fullmatch(place)))
 
 
 def _reading(value: str, is_key: bool, is_option: bool) -> str:
