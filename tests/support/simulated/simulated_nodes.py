@@ -4,12 +4,17 @@ Kubelets, their Nodes and their pods in the simulated cluster. They prove nothin
 A kubelet reports only to a server that exists, and only while each side trusts the other's CA. A word of HARMS in one of its
 files, or as the name of a patch, breaks the node in a way that leaves it Ready. The words of SUBTLE_HARMS and
 LATE_HARMS work only in its files.
+
+Each node has a pod of the workload ``web``, which only the fields of ``Kubelet`` and ``Cluster`` move. The workloads that a test
+adds are drained and counted by the formula's own code, through ``simulated_api``.
 """
 
 import functools
 import json
 from dataclasses import dataclass, field
 
+from k8s_core.machine.cluster import drain as evictions
+from k8s_core.machine.cluster import planning, workloads
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.derive.releases import minor
@@ -23,14 +28,12 @@ from k8s_core.model.nodes import (
     node_gate,
     node_health,
     node_reports,
-    outlook,
 )
-from k8s_core.model.nodes.census import Census
 from k8s_core.model.nodes.traffic import NO_POLICIES
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
 from tests.support import objects
-from tests.support.simulated import simulated_traffic
+from tests.support.simulated import simulated_api, simulated_traffic, simulated_workloads
 
 HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods", *simulated_traffic.HARMS)
 SUBTLE_HARMS = ("fails-probes", "no-pulls")  # only the watch of the canary and the check of registries notice these
@@ -43,6 +46,11 @@ defined_handlers = functools.cache(handlers.defined)
 public_keys = functools.cache(pem.public_keys)
 ON_NODES = ("survey", "health", "texts", "journals", "check", "update", "conclude", "renew", "clear_network", "remove", "reboot")
 ON_NODES += ("update_plugins", "conclude_plugins", "revert", "fetch", "restart_flanneld", "send")
+
+
+@functools.lru_cache(maxsize=1024)
+def harms_in(text):
+    return {harm for harm in HARMS if harm in text}
 
 
 def swapped(value, names):
@@ -116,9 +124,7 @@ class Kubelet:
 
     @property
     def harms(self):
-        harms = {
-            harm for harm in HARMS if harm in (self.damage, self.plugins) or any(harm in text for text in self.live.values())
-        }
+        harms = {self.damage, self.plugins}.intersection(HARMS).union(*map(harms_in, self.live.values()))
         return harms | ({"no-sandbox"} if self.bridge not in (0, self.pod_range) else set())
 
 
@@ -200,6 +206,7 @@ class Nodes:
             texts, True
         ):
             self._require_drained(name, "changed how it runs containers")
+            self._kill_pods(name, "a restart")
         own.live, own.edits, own.server = texts, {}, node_schema.server_of(texts["bootstrap.kubeconfig"])
         own.release = json.loads(texts[node_schema.MANIFEST])["release"]
         node = json.loads(texts[node_schema.MANIFEST])["name"]
@@ -232,18 +239,53 @@ class Nodes:
 
     def patch(self, name, sls):
         own, (_, moment, harm) = self.kubelet(name), [*sls.split("."), "", ""][:3]
-        if harm in HARMS:
+        if harm in (*HARMS, *simulated_workloads.HARMS):
             setattr(own, "latent" if moment == "boot" else "damage", harm)
 
     def boot(self, name):
         own = self.kubelet(name)
         if own.marks is not None and self.reports(name) and not own.is_crashing:
             self._require_drained(name, "was rebooted")
+        self._kill_pods(name, "a reboot")
         own.damage, own.is_crashing = own.damage or own.latent, own.is_fragile
 
     def _require_drained(self, name, event):
-        if self.kubelet(name).has_pods or self.unreleased(None, [name]):
+        has_more = any(workload.owner != simulated_workloads.DAEMON_SET for workload, _ in self.cluster.workloads.on(name))
+        if self.kubelet(name).has_pods or has_more or self.unreleased(None, [name]):
             self.cluster.violations.append(f"{name} {event} with pods or volumes on it")
+
+    # -- the workloads that a test has added
+
+    def sites(self):
+        sites = {}
+        for name, machine in self.cluster.machines.items():
+            if (own := machine.kubelet).marks is not None:
+                reports = self.reports(name)
+                is_tainted = any(not taint.endswith(":PreferNoSchedule") for taint in own.marks["taints"])
+                sites[name] = simulated_workloads.Site(reports, reports and not (own.cordon or is_tainted), own)
+        return sites
+
+    def advance(self):
+        cluster = self.cluster
+        if cluster.workloads:
+            cluster.workloads.advance(self.sites(), cluster.now(), lambda: cluster.watcher.look(cluster.workloads))
+
+    def _kill_pods(self, name, event):
+        self.advance()
+        for workload, pod in self.cluster.workloads.on(name):
+            self.cluster.watcher.takes(self.cluster, name, workload, pod, event)
+            self.cluster.workloads.restart(workload, pod)
+
+    def _added_pods(self, name):
+        self.advance()
+        return [simulated_api.pod_object(workload, pod) for workload, pod in self.cluster.workloads.on(name)]
+
+    def _really(self, function, *arguments):
+        """Call a function of ``machine.cluster`` for the added workloads."""
+        if not self.cluster.workloads:
+            return {}
+        with simulated_api.Api(self).installed():
+            return function(None, *arguments)
 
     # -- on a node
 
@@ -451,6 +493,8 @@ class Nodes:
         nodes, policies = self.listed(_, [*names, *(witnesses or ())]), "digest" if is_restricted else NO_POLICIES
         result = {name: self._observe(name, node, name in images, name not in names) for name, node in nodes.items()}
         for name, observation in result.items():
+            keys = {*owners.get(name, ()), *(pod["workload"] for pod in observation["pods"].values())}
+            observation["workloads"] = self.readiness(_, keys)
             self.kubelet(name).keeps_test_pod = witnesses is not None and bool(observation["test_pod"])
             observation["policies"] = None if witnesses is None else policies
         return result
@@ -477,12 +521,12 @@ class Nodes:
             own.test_pods += not is_witness
             checks |= dict.fromkeys(node_gate.OF_TEST_POD, "a new pod does not start" if "no-sandbox" in harms else "")
             checks |= {} if own.runs_test_pod else {node_health.NEW_POD: "a new pod does not start"}
-        pods = {pod["metadata"]["uid"]: node_gate.summarize(pod, 0) for pod in self._pods(name)}
+        pods = {pod["metadata"]["uid"]: node_gate.summarize(pod, 0) for pod in [*self._pods(name), *self._added_pods(name)]}
         pods = {key: pod | {"containers": [node["boot_id"]]} for key, pod in pods.items() if pod}
         checks = node_health.of_object(node) | checks
         started = {"uid": f"test-{name}", "addresses": [f"10.200.{own.pod_range}.2"]}
         started = started if checks.get(node_health.NEW_POD) == "" else None
-        facts = {"checks": checks, "skipped": skipped, "test_pod": started, "pods": pods, "workloads": self.readiness(None, ())}
+        facts = {"checks": checks, "skipped": skipped, "test_pod": started, "pods": pods}
         return node_gate.blank(node) | facts | {"skip_cause": cause}
 
     def _pods(self, name):
@@ -504,21 +548,23 @@ class Nodes:
             pods.append(objects.pod(f"tenant-{name}", name, f"tenant-{name}", is_ready=own.restarts < own.tenant_fails_at))
         return pods + ([objects.pod("debug", name)] if own.has_unmanaged_pod else [])
 
-    def _raw(self, name, node):
+    def raw(self, name, node):
         return objects.node(name, node["labels"], node["taints"], is_ready=node["ready"], cordon=node["cordon"])
 
-    def outlook(self, _, order, changed, asked):
+    def outlook(self, _, *arguments):
         """Plan with the real code. The workload ``web`` has so many more pods elsewhere that it limits no wave."""
-        nodes = self.listed(_)
-        pods = [*(pod for name in nodes for pod in self._pods(name)), *objects.replicas("web", [""] * 4 * len(nodes))]
-        census = Census([self._raw(*item) for item in nodes.items()], self.cluster.budgets, (), pods, self.cluster.now())
-        for name, site in census.sites.items():
-            site.node = nodes[name]
-        return outlook.of_census(census, order, changed, asked)
+        names = [name for name, machine in self.cluster.machines.items() if machine.kubelet.marks is not None]
+        pods = [*(pod for name in names for pod in self._pods(name)), *objects.replicas("web", [""] * 4 * len(names))]
+        with simulated_api.Api(self, pods).installed():
+            return planning.outlook(None, *arguments)
 
     def readiness(self, _, owners):
         ready = REPLICAS - (self.cluster.now() < self.cluster.replaced_at)
-        return {WORKLOAD: {"ready": ready, "desired": REPLICAS, "generation": 1}}
+        added = self._really(workloads.readiness, [key for key in owners if self._is_added(key)])
+        return added | {WORKLOAD: {"ready": ready, "desired": REPLICAS, "generation": 1}}
+
+    def _is_added(self, key):
+        return key.rpartition("/")[2].removesuffix(f"-{simulated_api.REVISION}") in self.cluster.workloads.by_name
 
     def unmet(self, _, condition):
         return ["volume data is degraded"] if self.cluster.now() < self.cluster.rebuilt_at else []
@@ -526,7 +572,7 @@ class Nodes:
     def displaced(self, _, limits):
         reasons = {}
         for name, own in limits.items():
-            node, pods = self._raw(name, self._object(name)), self._pods(name)
+            node, pods = self.raw(name, self._object(name)), [*self._pods(name), *self._added_pods(name)]
             pods[0]["spec"]["tolerations"] = [{"operator": "Exists"}]
             templates = {drain.replica_of(pod): pod["spec"] for pod in pods if drain.stays(pod)}
             node["status"]["capacity"] = node["status"]["allocatable"]
@@ -548,15 +594,17 @@ class Nodes:
         self.cordon(_, able)
         debt = {"ready": self.readiness(_, ())[WORKLOAD]["ready"], "wish": REPLICAS, "owners": []}
         owing = [name for name in able if self.kubelet(name).has_pods]
-        return {
-            name: {"node": node, "debts": {WORKLOAD: debt} if name in owing else {}}
-            for name, node in self.listed(_, names).items()
-        }
+        starts = {name: {"node": node, "debts": {}} for name, node in self.listed(_, names).items()}
+        starts |= self._really(evictions.begin, names)
+        for name in owing:
+            starts[name]["debts"][WORKLOAD] = debt
+        return starts
 
     def shortfalls(self, _, owed):
         ready, cause = self.readiness(_, ())[WORKLOAD]["ready"], self.unscheduled(_, ())[WORKLOAD]
         short = {key: debt["ready"] for key, debt in owed.items() if key == WORKLOAD and ready < debt["ready"]}
-        return {key: {"ready": ready, "needed": needed, "is_waiting": True, "cause": cause} for key, needed in short.items()}
+        own = {key: {"ready": ready, "needed": needed, "is_waiting": True, "cause": cause} for key, needed in short.items()}
+        return own | self._really(evictions.shortfalls, {key: debt for key, debt in owed.items() if self._is_added(key)})
 
     def evict(self, _, names, forced, uids, unpaced, owed=None):
         cluster, wave = self.cluster, names
@@ -576,7 +624,9 @@ class Nodes:
         for own in map(self.kubelet, names):
             own.mounted_until = cluster.now() + own.unmount_s if own.has_pods else own.mounted_until
             own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
-        return unmanaged | {name: self.kubelet(name).blockers for name in names if self.kubelet(name).blockers}
+        added = self._really(evictions.evict, names, forced, uids, unpaced, owed)
+        left = {name: [*self.kubelet(name).blockers, *added.get(name, ())] for name in names}
+        return unmanaged | {name: pods for name, pods in left.items() if pods}
 
     def unreleased(self, _, names):
         return {name: ["kubernetes.io/csi/ceph^1"] for name in names if self.cluster.now() < self.kubelet(name).mounted_until}

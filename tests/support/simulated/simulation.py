@@ -3,7 +3,8 @@ A simulated cluster, on which the real workflows run through the real engine, wi
 
 It stands in for the transport. Its nodes do what they are told, and have no restart lock and no quorum check. So the order of
 the steps alone has to be safe, and ``Cluster.violations`` lists where it was not. It proves nothing about real nodes.
-``simulated_data`` has what etcd stores, and what nodes do in backups and restores. ``simulated_nodes`` has the kubelets.
+``simulated_data`` has what etcd stores, and what nodes do in backups and restores. ``simulated_nodes`` has the kubelets,
+and ``simulated_workloads`` the workloads that a test adds.
 """
 
 import contextlib
@@ -40,6 +41,7 @@ from k8s_core.model.etcd.types import State
 from k8s_core.model.keys import configuration, succession
 from k8s_core.model.pki import pem
 from k8s_core.model.runs.request import OVERRIDES, Request, Workflow, with_ignored
+from k8s_core.model.runs.result import Outcome
 from k8s_core.model.util import messages
 from k8s_core.system.pki import expiry, fingerprints, issue
 from tests.support import calls, master_settings
@@ -52,6 +54,8 @@ from tests.support.simulated import (
     simulated_manifests,
     simulated_nodes,
     simulated_pillar,
+    simulated_workloads,
+    watcher,
 )
 from tests.support.simulated.simulated_data import Etcd
 from tests.support.simulated.simulated_nodes import Kubelet, public_keys
@@ -180,6 +184,8 @@ class Interruption(NamedTuple):
     """
     After so many steps, or at the first step of a class: ``stop`` as by Ctrl-C, ``kill``, ``fail``: the next state run fails,
     ``silence``: the minion of ``node`` takes no more jobs, or ``crash``: it dies in the middle of the next one.
+
+    ``after`` may also name a function, such as ``k8s_api.evict``. Then the moment is right after the first such job.
     """
 
     kind: str
@@ -199,13 +205,16 @@ class Trace:
     advice: list = field(default_factory=list)
     runs: list = field(default_factory=list)
     said: list = field(default_factory=list)  # the lines of progress
+    jobs: set = field(default_factory=set)  # their functions
     is_killed: bool = False
 
     def is_due(self, kind):
         if not self.interruption or self.interruption.kind != kind:
             return False
         after = self.interruption.after
-        return after in [type(step).__name__ for step in self.steps] if isinstance(after, str) else len(self.results) >= after
+        if isinstance(after, int):
+            return len(self.results) >= after
+        return after in self.jobs or after in [type(step).__name__ for step in self.steps]
 
     def planning(self, plan):
         pass
@@ -214,9 +223,17 @@ class Trace:
         self.steps.append(step)
         if self.is_due("kill"):
             self.steps.pop()
-            self.is_killed = True
-            self.runs[0].undo.clear()
-            raise Killed
+            self._kill()
+
+    def sent(self, function):
+        self.jobs.add(function)
+        if self.interruption and self.interruption[:2] == ("kill", function):
+            self._kill()
+
+    def _kill(self):
+        self.is_killed = True
+        self.runs[0].undo.clear()
+        raise Killed
 
     def advise(self, warnings):
         self.advice += warnings
@@ -251,6 +268,7 @@ class Cluster:
         self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
         self.rebuild_s, self.rebuilt_at = 0, 0  # likewise for replicated storage, which only a site's condition notices
         self.budgets, self.update_s = [], 0  # PodDisruptionBudgets, and how long the update of a node takes
+        self.workloads, self.watcher = simulated_workloads.Workloads(), watcher.Watcher()
         self.policies = []  # the namespaces in which a NetworkPolicy denies all traffic
         self.dns, self.test_pod_error, self.denied = simulated_nodes.DNS, "", []  # the last has minions with a denied key
         self.network_installers = []  # DaemonSets
@@ -318,8 +336,18 @@ class Cluster:
         run = Run(request, config, declaration, self, lambda: trace.is_due("stop"), trace.said.append, basis=chosen)
         self.running_config = lambda: run.config
         trace.runs.append(run)
+        self.watcher.command = request.workflow.value
         with run.cleanup:
-            return loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
+            outcome = loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
+        if outcome is Outcome.OK and not request.is_preview:
+            self.kubelets.advance()
+            self.watcher.succeeds(self)
+        return outcome
+
+    def add(self, *arguments, **fields):
+        """Start a ``Workload``, and return it."""
+        self.kubelets.advance()
+        return self.workloads.add(simulated_workloads.Workload(*arguments, **fields), self.now())
 
     def apply_states(self, nodes):
         """Run `state.apply kubernetes_controller` on one controller after another, of which the master learns nothing."""
@@ -348,6 +376,7 @@ class Cluster:
         for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets", "coredns"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.add_on = copy.copy(self.add_on)
+        other.workloads, other.watcher = copy.deepcopy((self.workloads, self.watcher))
         simulated_pillar.move(other, self.directory)
         other.declare()
         return other
@@ -357,6 +386,7 @@ class Cluster:
 
     def wait(self, seconds):
         self.offset_s += seconds
+        self.kubelets.advance()
 
     def time_left(self):
         """Return for how long the first certificate of a controller's components is still valid."""
@@ -584,6 +614,7 @@ class Cluster:
             handler = functools.partial(self.kubelets.call, name)
         keywords = {key: value for key, value in keywords.items() if key not in ("give_up", "activity", "timeout_s")}
         responses = {node: handler(node, *arguments, **keywords) for node in takers}
+        self.trace.sent(function)
         return {node: response for node, response in responses.items() if node != victim}
 
     def _inspect(self, node, recipient, **_):
