@@ -123,6 +123,7 @@ def test_number_that_loses_its_spelling_is_named(value):
         *(({"one_of": None, "none_of": value}, ":none_of", "is empty") for value in ([], ",")),
         *(({"one_of": None, "none_of": value}, ":none_of", "with commas") for value in ("a b", ["a b"], ["a - b"], "a\nb\n")),
         *(({"one_of": None, "none_of": value}, ":none_of", "never match") for value in ("a|b", "a;b", "a*", "!a", ">0", "[a]")),
+        *(({"one_of": None, "none_of": value}, ":none_of", "never match") for value in ("\u201ca\u201d", "a\uff0cb")),
         ({"timeout": 5}, ":timeout", "nearest: timeout_s"),
         ({"timeout_s": 0}, ":timeout_s", "more than 0"),
         ({"stable_s": "soon"}, ":stable_s", "a number of seconds"),

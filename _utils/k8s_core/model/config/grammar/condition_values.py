@@ -12,8 +12,8 @@ from k8s_core.model.config.grammar.values import DNS_LABEL
 TIMEOUT_S, STABLE_S = 1800, 0  # the defaults of an entry
 # One part of a field's path: a key, and for a list the key and value that select one of its items.
 PART = r"([\w-]+)(?:\[([\w-]+)=([\w./-]+)\])?"
-# What a list, a pattern or a comparison leaves in a single value. No object has such a value.
-SYNTAX = re.compile(r"""[][{}|;*"']|^[!<>=^~]""")
+# What a list, a pattern, a comparison, or the quotes and commas of a word processor leave in a single value.
+SYNTAX = re.compile(r"""[][{}|;*"'\u2018-\u201f\u200b\u3001\uff0c]|^[!<>=^~]""")
 
 
 class ConditionEntry(TableEntry):
