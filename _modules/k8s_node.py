@@ -9,7 +9,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, traffic, verification, vitals
-from k8s_core.machine.operations import boot
+from k8s_core.machine.operations import boot, patch
 from k8s_core.machine.probe import dependents
 from k8s_core.machine.report import metrics as as_metrics
 from k8s_core.machine.report import support
@@ -18,6 +18,7 @@ from k8s_core.model.config.types import Download
 from k8s_core.model.nodes import node_files
 from k8s_core.model.nodes.node_check import Complaint
 from k8s_core.model.nodes.node_reports import Machine, SurveyRequest, Trip, Update, Vitals
+from k8s_core.model.nodes.patch import Fingerprint
 from k8s_core.model.nodes.traffic import TrafficOrder
 from k8s_core.model.runs.call import CallOptions
 from k8s_core.system import calls, files, salt_minion, synced
@@ -232,6 +233,12 @@ def reboot(boot_ids: dict[str, str]) -> None:
     """Reboot this worker, unless its boot ID already differs from its entry in ``boot_ids``."""
     with layout.locked():
         boot.reboot_worker(boot_ids[CALL.minion])
+
+
+@offer
+def fingerprint(sls: list[str], known: dict[str, list[str]]) -> Fingerprint:
+    """Return the fingerprint of the operator's SLS. ``known`` has, by machine, the files of an earlier one."""
+    return patch.fingerprint(CALL, sls, known.get(CALL.minion, []))
 
 
 resolve = offer(traffic.lookups)
