@@ -167,6 +167,7 @@ def test_budget_that_allows_no_eviction_holds_up_only_its_node(cluster):
         outcome = roll(cluster, f"{command} confirm=True", status=1)
         assert [*outcome.record["set_aside"]] == ["worker-2"] and "default/db" in outcome.record["set_aside"]["worker-2"]
         assert (changed(before, boot_ids(cluster)), cordoned(cluster)) == (["worker-3"], [])
+        assert problems(cluster) == {("worker-2", "NodeSetAside")}
 
         before = boot_ids(cluster)
         assert [*record(cluster, outcome.next, status=1)["set_aside"]] == ["worker-2"]

@@ -179,7 +179,7 @@ def recover(run: Run) -> Iterator[Step]:
     yield from credentials.reconnect(run, reconnections)
     if work.errors:
         yield roll.refuse(run, work.errors)
-    aside.add(run, node_work.unreached(run, work) | roll.joined(work.troubles))
+    aside.add_lacking(run, inventory.UPDATE, node_work.unreached(run, work) | roll.joined(work.troubles))
     yield from removal.roll(run, renamed).steps(run)
     if rollbacks.tasks and not run.test:
         yield from rollbacks.steps(run)
@@ -303,4 +303,5 @@ def check_after_member_change(run: Run) -> Iterator[Step]:
 
 
 name_unrenewed = Phase("", renewal.name_unrenewed)
+forget_obsolete = Phase("", aside.forget_obsolete)
 name_skipped = Phase("", aside.name_skipped)

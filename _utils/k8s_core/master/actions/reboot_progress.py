@@ -65,12 +65,6 @@ def selection(request: Request) -> RebootSelection:
 
 def resume_command(request: Request, nodes: Sequence[str] = ()) -> str:
     """Return the command of a request without its confirmation. With ``nodes``, it takes only these machines."""
-    wanted = request.reboot
-    timeout_s = None if wanted.timeout_s in (0, type(wanted).timeout_s) else wanted.timeout_s
-    lists = {
-        "nodes": ",".join(nodes or wanted.nodes),
-        "sls": ",".join(wanted.sls),
-        "skip": "" if nodes else ",".join(request.skip),
-    }
-    switches = {"if_required": wanted.if_required or None, "timeout_s": timeout_s, "batch_size": request.batch_size or None}
-    return command(request, "reboot", **lists, **switches)
+    wanted, skip = request.reboot, "" if nodes else ",".join(request.skip)
+    names, batch_size = ",".join(nodes or wanted.nodes), request.batch_size or None
+    return command(request, "reboot", nodes=names, **wanted.keywords(), skip=skip, batch_size=batch_size)

@@ -1,17 +1,22 @@
-"""This module keeps the list of the nodes that a run has set aside for trouble of their own, and ends the run with it."""
+"""
+This module keeps the list of the nodes that a run has set aside for trouble of their own, and ends the run with it.
+
+It also notes on each of these nodes what it lacks, which the status reports until the node has got it.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import suppress
-from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
+from k8s_core.master.engine.step import Bookkeeping, LateFailure, Report, Run, Step, warning
 from k8s_core.master.nodes import inventory
 from k8s_core.master.nodes.wording import by_reason, leave_out, some
-from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.inventory import AsideNote, Node, NodeKind
 from k8s_core.model.runs.request import Workflow
 from k8s_core.model.runs.result import Outcome, Result
 
 TITLE = "Name the nodes that were left out"
+REBOOT = "reboot"  # the name of that action; a deploy does all others
 MANY = 5  # nodes in a row that worked and have the same kind of trouble, which then is hardly their own
 
 
@@ -20,6 +25,8 @@ class AsideList:
     """Is kept by a command that ends with the list. Any other warns of each node at once."""
 
     next_command: Callable[[Run], str]  # returns the command that takes these nodes again, or ""
+    patched: set[str] = field(default_factory=set)  # the nodes that have got the operator's SLS in this run
+    noted: set[tuple[str, str]] = field(default_factory=set)  # node and action of each note that this run has written
 
 
 def is_listed(run: Run) -> bool:
@@ -38,16 +45,81 @@ def add(run: Run, reasons: Mapping[str, str]) -> None:
         run.say(f"Set aside {line.splitlines()[0]}")
 
 
+def add_lacking(run: Run, action: str, reasons: Mapping[str, str]) -> None:
+    """Put nodes on the list that no roll of an action will take, and remember them."""
+    add(run, reasons)
+    for name in reasons.keys() & run.nodes.nodes.keys():
+        remember(run, run.nodes[name], action, reasons[name])
+
+
 def remember(run: Run, node: Node, action: str, reason: str) -> None:
     """Note that a node lacks the change of an action, so that the status reports it."""
-    node.notes["aside"][action] = {"reason": reason, "command": ""}
+    if node.name not in run.nodes.nodes:  # a controller without a kubelet has no notes
+        return
+    note = AsideNote(reason=reason, arguments={}, sls=[], boot_id=node.api["boot_id"] if node.api else "")
+    if action == REBOOT:
+        note = _with_reboot(run, node, note)
+    elif node.id in run.request.remove:
+        note["arguments"]["remove"] = node.id
+    note["arguments"] |= run.transport.environment
+    node.notes["aside"][action] = note
+    if is_listed(run):
+        run.kept(AsideList).noted.add((node.name, action))
     _save(run, node)
 
 
+def _with_reboot(run: Run, node: Node, note: AsideNote) -> AsideNote:
+    """Add the arguments of this reboot to a note, and the SLS that the node has missed in earlier reboots."""
+    wanted, earlier = run.request.reboot, node.notes["aside"].get(REBOOT)
+    sls = [*dict.fromkeys([*(earlier["sls"] if earlier else ()), *wanted.sls])]
+    got = wanted.sls if is_listed(run) and node.name in run.kept(AsideList).patched else ()
+    arguments = {"nodes": node.id, **replace(wanted, sls=tuple(sls)).keywords()}
+    return {**note, "arguments": arguments, "sls": [name for name in sls if name not in got]}
+
+
 def forget(run: Run, node: Node, action: str) -> None:
-    """Note that a node no longer lacks the change of an action."""
-    if node.notes["aside"].pop(action, None):
-        _save(run, node)
+    """Note that a node has passed an action, and so no longer lacks its change."""
+    note = node.notes["aside"].get(action)
+    if note and (action != REBOOT or _makes_up_for(run, node, note)):
+        drop(run, node, action)
+
+
+def _makes_up_for(run: Run, node: Node, note: AsideNote) -> bool:
+    """Tell whether this reboot has given a node what it missed. An operator who names the node decides what it needs."""
+    wanted = run.request.reboot
+    may_omit_reboot = wanted.if_required and "if_required" not in note["arguments"]
+    return node.id in wanted.nodes or ({*note["sls"]} <= {*wanted.sls} and not may_omit_reboot)
+
+
+def forget_obsolete(run: Run) -> Iterator[Step]:
+    """Yield the step that ends a complete deploy by dropping the notes of changes that it has found to be no longer due."""
+    noted = run.kept(AsideList).noted
+    obsolete = [
+        (node, action)
+        for node in run.nodes
+        for action in node.notes["aside"]
+        if (node.name, action) not in noted and _was_compared(node, action)
+    ]
+
+    def write(run: Run) -> None:
+        for node, action in obsolete:
+            drop(run, node, action)
+
+    if obsolete:
+        yield Bookkeeping("Forget the changes that are no longer due", write, about="nodes")
+
+
+def _was_compared(node: Node, action: str) -> bool:
+    """Tell whether a deploy has found out if a node needs an action. Of a silent node, it knows at most the files."""
+    if action == REBOOT or node.is_skipped or node.kind is NodeKind.LEAVING:
+        return False
+    return not node.error or (action == inventory.UPDATE and bool(node.notes["digest"]))
+
+
+def drop(run: Run, node: Node, action: str) -> None:
+    """Delete a node's note on an action."""
+    del node.notes["aside"][action]
+    _save(run, node)
 
 
 def _save(run: Run, node: Node) -> None:
@@ -58,7 +130,7 @@ def _save(run: Run, node: Node) -> None:
 def add_unprepared(run: Run, reasons: Mapping[str, str]) -> None:
     """Put nodes on the list that lack a program or a setting, so that no roll of this run takes them."""
     run.unprepared |= {*reasons}
-    add(run, reasons)
+    add_lacking(run, inventory.UPDATE, reasons)
     run.stranded |= {} if is_listed(run) else reasons
 
 
@@ -89,7 +161,7 @@ def failure(run: Run) -> Iterator[Step]:
     """
     Yield the step that names the nodes that were set aside.
 
-    They fail the run, unless it is scheduled, or a dry run that has other changes to show. The status reports these nodes.
+    They fail the run, unless it is scheduled, or a dry run that has other changes to show.
     """
     if not run.set_aside:
         return
@@ -105,4 +177,4 @@ def failure(run: Run) -> Iterator[Step]:
         pending = f"{'would set' if run.test else 'has set'} aside {some(run.set_aside)}"
         yield Report(TITLE, Result(text, warnings=[text], fields=fields, pending=pending))
     else:
-        yield LateFailure(TITLE, Result(text, Outcome.FAILED, fields=fields))
+        yield LateFailure(TITLE, Result(text, Outcome.FAILED, fields=fields, concerns=some(run.set_aside)))

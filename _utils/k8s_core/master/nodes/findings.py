@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from k8s_core.master.engine.step import Run
-from k8s_core.master.nodes import preflight, unreached
+from k8s_core.master.nodes import preflight, reminders, unreached
 from k8s_core.master.nodes.inventory import outdated_credentials
 from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
@@ -51,7 +51,7 @@ def of_nodes(run: Run, servers: Collection[str], is_running: bool) -> list[tuple
     if not any(node.is_ready for node in registered):
         explained = {name for name, _ in findings}
         findings += [(node.name, Finding(Cause.NO_NODE_READY)) for node in registered if node.id not in explained]
-    return findings
+    return findings if is_running else [*findings, *reminders.of_set_aside(run)]
 
 
 def unprobed(inventory: Inventory) -> list[str]:

@@ -77,6 +77,7 @@ DEPLOY = (
     When(nodes.exist, "Update the nodes").then(
         nodes.update_cni_plugins,  # last, or a bad package would block every change of the pillar
         nodes.report_gaps,
+        nodes.forget_obsolete,
     ),
     dns.update,
     recording.report,

@@ -81,6 +81,7 @@ class Cause(str, enum.Enum):
     NODE_ROLLED_BACK = "NodeChangeRolledBack"
     NODE_SKEW = "NodeVersionSkew"
     NODE_CORDONED = "NodeLeftCordoned"
+    NODE_SET_ASIDE = "NodeSetAside"
     FLANNEL = "FlannelDown"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
@@ -163,6 +164,7 @@ STALE = "docs/runbook-keys.md#a-backup-fails-or-is-overdue"
 IDENTITY = "docs/runbook-keys.md#the-identity-of-backups-is-missing-or-not-stored"
 UNATTENDED = "docs/runbook-keys.md#a-renewal-or-drill-fails-or-is-overdue"
 NODE = "docs/runbook-nodes.md#a-node-is-not-ready"
+SET_ASIDE = "docs/runbook-nodes.md#a-node-was-set-aside"
 NO_PODS = "docs/runbook-nodes.md#a-node-is-ready-but-does-not-work"
 NO_TRAFFIC = "docs/runbook-nodes.md#pod-networking-fails"
 NO_DNS = "docs/runbook-nodes.md#cluster-dns-is-down"
@@ -299,6 +301,7 @@ TABLE = {
     Cause.NODE_ROLLED_BACK: Advice("The declared change was rolled back. Fix or revert it.", PLAN, NO_PODS),
     Cause.NODE_SKEW: Advice("", DEPLOY, NODE),
     Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", DEPLOY, NODE),
+    Cause.NODE_SET_ASIDE: Advice("", DEPLOY, SET_ASIDE),
     Cause.NO_POD_NETWORK: Advice(
         "The node has no pod network. Install one (docs/workers.md), or check its pod there.",
         "kubectl get daemonsets --all-namespaces",

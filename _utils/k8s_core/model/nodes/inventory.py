@@ -41,7 +41,9 @@ class AsideNote(TypedDict):
     """Records that a node was set aside, and so lacks all or a part of a change."""
 
     reason: str
-    command: str  # brings it the rest
+    arguments: dict[str, str]  # of the command that brings it the rest; only ``nodes`` and ``remove`` name the node
+    sls: list[str]  # those of the operator's that it lacks
+    boot_id: str  # at that time, since a reboot by hand counts, too
 
 
 class Notes(TypedDict):

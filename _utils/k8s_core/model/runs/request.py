@@ -96,6 +96,12 @@ class RebootArguments:
     sls: tuple[str, ...] = ()  # the operator's own SLS, which are applied before the reboot
     timeout_s: int = 900  # how long to wait for a machine to return
 
+    def keywords(self) -> dict[str, str]:
+        """Return these arguments for a command line, apart from ``nodes`` and those that have their default."""
+        timeout_s = 0 if self.timeout_s == RebootArguments.timeout_s else self.timeout_s
+        values = {"sls": ",".join(self.sls), "if_required": self.if_required, "timeout_s": timeout_s}
+        return {key: str(value) for key, value in values.items() if value}
+
 
 @dataclass(frozen=True)
 class User:
