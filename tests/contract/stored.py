@@ -7,6 +7,7 @@ is the directory of a component whose certificate was renewed after an edit. ``p
 ``pki-backup``.
 """
 
+import importlib.util
 import shutil
 import sys
 from collections.abc import Callable
@@ -38,6 +39,8 @@ RUNTIME = {
 SUCCEEDED, FAILED, TIMEOUT, ERROR = 1_700_000_000, 1_700_086_400, 1_700_090_000, "w1: kubelet keeps exiting"
 UNEDITED = {"start": "exec kube-scheduler\n", "tls.crt": "the old certificate"}
 RENEWED = {"tls.crt": "the new certificate"}
+# This script runs on the code of each release, and on today's.
+CHANGE_STEP = "ApplyChange" if importlib.util.find_spec("k8s_core.master.roll") else "PassGate"
 
 
 def found(directory: Path) -> Cluster:
@@ -54,7 +57,7 @@ def configure(cluster: Cluster, **settings: Any) -> None:
 def open_trial(cluster: Cluster) -> None:
     """Let the first worker's minion die in a change after which a pod fails."""
     configure(cluster, harm="kills-pods")
-    cluster.run("deploy", Interruption("crash", "PassGate", "w1"))
+    cluster.run("deploy", Interruption("crash", CHANGE_STEP, "w1"))
     cluster.machines["w1"].responds = True
 
 

@@ -92,6 +92,8 @@ def test_notes_on_a_node_lose_no_field(stored, situation, name):
     """Notes that do not have today's type are taken for none at all, so a new field needs a default."""
     written = leaves(json.loads((stored / situation / "nodes.d" / name).read_text()))
     read = leaves(node_notes.load(str(stored / situation), name))
+    if ("trial", "cordons") in written:  # release 1.3 named the actions that kept the node cordoned
+        written["trial", "is_held"] = bool(written.pop(("trial", "cordons")))
     for path in [path for path in written if path[0] == "trials"]:  # release 1.2 had one for each action
         _, action, field, *rest = path
         value = written.pop(path)

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from k8s_core.master.actions.update import KubeletUpdate
-from k8s_core.master.roll.wave import PassGate
+from k8s_core.master.roll.stages import ApplyChange
 from tests.support.simulated.simulation import Cluster, Machine, address
 
 OLD, NEW = "1.36.3", "1.37.2"
@@ -29,8 +29,13 @@ def running_state(cluster):
 
 
 def batches(trace, action=KubeletUpdate):
-    gates = [step for step in trace.steps if isinstance(step, PassGate) and isinstance(step.wave.course.action, action)]
-    return [[task.name for task in step.batch] for step in gates]
+    changes = [step for step in trace.steps if isinstance(step, ApplyChange) and isinstance(step.action, action)]
+    return [[member.name for member in step.wave] for step in changes]
+
+
+def planned(trace):
+    """Return the waves that a run or its preview has announced."""
+    return [wave for roll in trace.runs[0].rolls for wave in roll["waves"]]
 
 
 def problems(cluster):

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll.wave import Drain
+from k8s_core.master.roll.drain import Drain
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
@@ -30,7 +30,7 @@ DECLARED, MINION, BY_HAND, FOREIGN = ["w1", "w2", "w3"], "w4", "w5", "w6"
 MORE, DATABASE = ["w7", "w8"], ["w3", "w7"]  # the workers that make room for waves, and those with a member of a StatefulSet
 FINISH_STEPS = ["ApproveLeftovers", "RemovePredecessors", "Apply"]
 POOLED = {"address": address("w2"), "node_name": "second", "pool": "gpu"}
-ROLL_STEPS = ["RecordBaseline", "Drain", "PassGate", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode", "RenewNodes"]
+ROLL_STEPS = ["RecordBaseline", "Drain", "ApplyChange", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode", "RenewNodes"]
 FAULTS = {  # of a machine, each as the fields of its kubelet
     "crash": {"is_crashing": True, "is_fragile": True},
     "idle proxy": {"damage": "idle-proxy"},
@@ -647,7 +647,7 @@ class NodeOperator(Operator):
     def reboot_meets_an_interrupted_change(self, is_master_lost):
         """The next deploy must not roll the node back while it has its pods, which the simulation reports as a violation."""
         if self._settle():
-            self.change_the_nodes(True, Interruption("crash", "PassGate", "w1"))
+            self.change_the_nodes(True, Interruption("crash", "ApplyChange", "w1"))
             if is_master_lost:
                 self.master_is_lost()
             self.run("reboot", reboot=RebootArguments(("w3",), timeout_s=0), confirm=True)

@@ -592,7 +592,7 @@ class Nodes:
     def begin_drain(self, _, names):
         able = [name for name, node in self.listed(_, names).items() if node_reports.can_drain(node)]
         self.cordon(_, able)
-        debt = {"ready": self.readiness(_, ())[WORKLOAD]["ready"], "wish": REPLICAS, "owners": []}
+        debt = {"ready": self.readiness(_, ())[WORKLOAD]["ready"], "wish": REPLICAS, "completed": 0, "owners": []}
         owing = [name for name in able if self.kubelet(name).has_pods]
         starts = {name: {"node": node, "debts": {}} for name, node in self.listed(_, names).items()}
         starts |= self._really(evictions.begin, names)

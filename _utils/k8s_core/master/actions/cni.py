@@ -6,14 +6,18 @@ Nothing restarts, but each new pod runs the new plugins.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
-from k8s_core.master.nodes.wording import some
-from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.roll.roll import Roll
+from k8s_core.master.roll import (
+    loop,
+)
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.state import Roll
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
 from k8s_core.model.runs.result import Outcome, Result
 
 
@@ -21,15 +25,23 @@ class PluginUpdate(Action):
     """Replaces the CNI plugins of a node, and rolls them back if the node fails the gate."""
 
     name = "update of CNI plugins"
+    stages = roll_stages.CHANGE
     can_roll_back = True
     rollback_advice = "Install another version of the package on the nodes, and deploy again."
 
-    def title(self, batch: Batch) -> str:
-        return f"Update the CNI plugins on {some(task.name for task in batch)}"
+    def can_hurt_pods(self, member: NodeProgress) -> bool:
+        return False
 
-    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
-        errors = jobs.tell(run, [task.node for task in batch], jobs.change_s(run), remote.node.update_plugins())
-        return {task.name: outcome(errors.get(task.name, "")) for task in batch}
+    def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
+        message = f"{roll_stages.names(wave)} would get the CNI plugins of the updated package."
+        yield Report(self.title(wave), Result(message, Outcome.PLANNED, _changes(wave)), about="nodes")
+
+    def title(self, wave: Wave) -> str:
+        return f"Update the CNI plugins on {roll_stages.names(wave)}"
+
+    def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
+        errors = jobs.tell(run, [member.node for member in wave], jobs.change_s(run), remote.node.update_plugins())
+        return {member.name: outcome(errors.get(member.name, "")) for member in wave}
 
     @classmethod
     def keep(cls, run: Run, members: Sequence[Node]) -> dict[str, Update]:
@@ -50,11 +62,12 @@ class PluginUpdate(Action):
                 outcomes[name] = outcome()
         return outcomes
 
-    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
-        changes = {task.name: "CNI plugins" for task in batch if run.test or not outcomes[task.name]["error"]}
-        if run.test:
-            return Result(f"{some(changes)} would get the CNI plugins of the updated package.", Outcome.PLANNED, changes)
-        return Result("It works as before.", changes=changes)
+    def report(self, run: Run, wave: Wave) -> Result:
+        return Result("Recorded.", changes=_changes(wave))
+
+
+def _changes(wave: Wave) -> dict[str, str]:
+    return {member.name: "CNI plugins" for member in wave if not member.update["error"]}
 
 
 def steps(run: Run) -> Iterator[Step]:
@@ -63,11 +76,11 @@ def steps(run: Run) -> Iterator[Step]:
 
     Only working nodes are updated, because only there can the gate notice a failure.
     """
-    tasks = [
-        NodeTask(node)
+    members = [
+        NodeProgress(node)
         for node in run.nodes
         if node.api and node.machine and node.machine["has_plugin_update"]
         if PluginUpdate.name in node.unverified or (node.target and node.works)
     ]
-    if tasks or any(PluginUpdate.name in node.unverified for node in run.nodes):
-        yield from Roll(PluginUpdate(), tasks).steps(run)
+    if members or any(PluginUpdate.name in node.unverified for node in run.nodes):
+        yield from loop.steps(run, Roll(PluginUpdate(), members))

@@ -4,27 +4,30 @@ This module updates what connects a node to the cluster and needs a restart: the
 The node also gets its current certificate. Its other files stay as they are.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.actions import registration
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import endpoint, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.roll.roll import Roll
+from k8s_core.master.roll import preflight, starting
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll.action import Action, WaveStage
+from k8s_core.master.roll.state import Importance, Roll
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.displacement import Limits
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_reports import Machine, Update
+from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
 from k8s_core.model.runs.operation import ROTATIONS
 from k8s_core.model.runs.request import Workflow
-from k8s_core.model.runs.result import SEE_WARNING, Result
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import pillar_cache
 
 RESCUES = (Workflow.RESTORE, Workflow.EVICT)
@@ -37,21 +40,26 @@ class CredentialUpdate(Action):
     servers: Mapping[str, str] = field(default_factory=dict)  # by node, the URL at which it has to register again
     displaced: Mapping[str, str] = field(default_factory=dict)  # by node, which pods the restart would end
     name = "change of credentials"
+    stages: ClassVar[Sequence[WaveStage]] = roll_stages.CHANGE
 
-    def troubles(self, run: Run, task: NodeTask) -> Iterator[str]:
-        if task.name in self.displaced:
+    def troubles(self, run: Run, member: NodeProgress) -> Iterator[str]:
+        if member.name in self.displaced:
             advice = "Give the Node that label again, or delete the pod."
-            yield f"{self.displaced[task.name]}. {advice} {override(run, 'displaced-pods', [task.name])}"
-        if machine := task.node.machine:
+            yield f"{self.displaced[member.name]}. {advice} {override(run, 'displaced-pods', [member.name])}"
+        if machine := member.node.machine:
             yield from node_health.start_errors(machine["problems"])
-            if self.servers.get(task.name, machine["server"]) != machine["server"] and machine["server_error"] and not run.test:
-                yield f"cannot reach the API at {self.servers[task.name]}: {machine['server_error'].rstrip('.')}."
+            if self.servers.get(member.name, machine["server"]) != machine["server"] and machine["server_error"] and not run.test:
+                yield f"cannot reach the API at {self.servers[member.name]}: {machine['server_error'].rstrip('.')}."
 
-    def title(self, batch: Batch) -> str:
-        return f"Update the credentials of {some(task.name for task in batch)}"
+    def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
+        result = self._describe([member.name for member in wave], "would get", Outcome.PLANNED)
+        yield Report(self.title(wave), result, about="nodes")
 
-    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
-        pki, members = run.config["pki"], [task.node for task in batch]
+    def title(self, wave: Wave) -> str:
+        return f"Update the credentials of {roll_stages.names(wave)}"
+
+    def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
+        pki, members = run.config["pki"], [member.node for member in wave]
         expected = {node.id: shares.credentials(pki, node.id) for node in members}
         servers = {node.id: self.servers[node.name] for node in members if node.name in self.servers}
         pillar_cache.forget(run.transport.opts, expected)
@@ -65,23 +73,25 @@ class CredentialUpdate(Action):
         run.stranded |= {name: error for name, error in errors.items() if name in run.stranded}
         return {name: outcome(error) for name, error in errors.items()}
 
-    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
-        names = [task.name for task in batch if run.test or not outcomes[task.name]["error"]]
-        if not names:
-            return Result(SEE_WARNING)
+    def report(self, run: Run, wave: Wave) -> Result:
+        return self._describe([member.name for member in wave if not member.update["error"]], "got", Outcome.OK)
+
+    def _describe(self, names: Sequence[str], verb: str, result: Outcome) -> Result:
         urls = some(sorted({self.servers[name] for name in names if name in self.servers}))
         delivered = f"a new connection to {urls}" if urls else "new credentials"
-        message = f"{some(names)} {'would get' if run.test else 'got'} {delivered}."
-        return Result(message, run.changed, dict.fromkeys(names, "credentials"))
+        return Result(f"{some(names)} {verb} {delivered}.", result, dict.fromkeys(names, "credentials"))
+
+
+def admit(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    """Let pods onto the nodes that had to register again."""
+    return registration.admit([member.node for member in wave if not member.had_node], is_required=False)
 
 
 class Reconnection(CredentialUpdate):
-    """Gives new credentials to nodes that are cut off from the API, and admits those that had to register again."""
+    """Gives new credentials to nodes that are cut off from the API."""
 
     name = "reconnection"
-
-    def finish(self, run: Run, batch: Batch) -> Iterable[Step]:
-        return () if run.test else registration.admit([task.node for task in batch if not task.node.api], is_required=False)
+    stages = (roll_stages.apply_change, roll_stages.keep_change, admit)
 
 
 class Due(NamedTuple):
@@ -98,7 +108,7 @@ def due(run: Run, is_deploy: bool) -> Due:
     In a deploy, a declared node whose Node is missing is left out, because its update registers it again.
     """
     request, is_listed = run.request, not run.nodes.listing_error
-    is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
+    is_stolen, is_rescue = _are_keys_stolen(run), request.workflow in RESCUES
     reconnections, restarts, servers = [], [], {}
     for node in inventory.installed(run):
         assert node.machine
@@ -113,23 +123,25 @@ def due(run: Run, is_deploy: bool) -> Due:
         if node.name not in servers and names.isdisjoint(node_schema.AUTHORITIES):
             continue
         if is_stolen or node.name in servers or (is_listed and not node.reports and not is_suspect):
-            reconnections.append(NodeTask(node, is_in_service=False))
+            reconnections.append(NodeProgress(node, is_in_service=False))
         else:
-            restarts.append(NodeTask(node))
+            restarts.append(NodeProgress(node))
+    importance = Importance.REQUIRED if is_deploy else Importance.OPTIONAL
+    if request.workflow in (*ROTATIONS, Workflow.ABANDON):
+        importance = Importance.ESSENTIAL
     return Due(
-        Roll(Reconnection(servers), reconnections, is_required=False, at_once=is_stolen),
-        Roll(
-            _restart(run, [] if is_stolen else restarts),
-            restarts,
-            must_finish=not is_deploy,
-            is_required=not is_stolen and (is_deploy or request.workflow in (*ROTATIONS, Workflow.ABANDON)),
-        ),
+        Roll(Reconnection(servers), reconnections, Importance.OPTIONAL), Roll(_restart(run, restarts), restarts, importance)
     )
 
 
-def _restart(run: Run, tasks: Batch) -> CredentialUpdate:
+def _are_keys_stolen(run: Run) -> bool:
+    """Tell whether the former keys are dropped at once, which cuts off all nodes."""
+    return bool(run.request.evict) or not run.request.overlap
+
+
+def _restart(run: Run, wave: Wave) -> CredentialUpdate:
     """Return the action that restarts the kubelets of these nodes, which knows the pods that would not survive that."""
-    members = [task.node for task in tasks if task.node.serves and not ignores(run, "displaced-pods", task.node)]
+    members = [member.node for member in wave if member.node.serves and not ignores(run, "displaced-pods", member.node)]
     limits = {node.name: Limits(restarts=True) for node in members}
     return CredentialUpdate(displaced=jobs.ask(run, remote.api.displaced(limits)) if limits else {})
 
@@ -147,10 +159,12 @@ def _has_lost_server(run: Run, node: Node, machine: Machine) -> bool:
 
 def reconnect(run: Run, roll: Roll) -> Iterator[Step]:
     """Yield the steps for nodes that are cut off. Each running kubelet counts as stranded until it is back."""
-    errors = dict(roll.screen(run).all)
-    run.stranded |= {task.name: errors.get(task.name, "it is cut off") for task in roll.tasks if not task.node.is_broken}
-    members = [task.node for task in roll.tasks if task.node.api and not task.node.is_broken]  # the others are admitted
-    yield from roll.steps(run)
+    errors = dict(preflight.screen(run, roll).all)
+    run.stranded |= {
+        member.name: errors.get(member.name, "it is cut off") for member in roll.members if not member.node.is_broken
+    }
+    members = [member.node for member in roll.members if member.node.api and not member.node.is_broken]  # the others are admitted
+    yield from starting.steps(run, roll, has_canaries=not _are_keys_stolen(run))
     if members and not run.test:
         yield registration.CheckReconnected(f"Check that pods start on {some(node.name for node in members)}", members)
 
@@ -182,8 +196,8 @@ class CheckCredentials(Step):
                 if inventory.outdated_credentials(run, node)
             ]
         else:
-            tasks = [NodeTask(node) for node in members]
-            errors = Roll(_restart(run, tasks), tasks, must_finish=True).screen(run).all
+            restarts = [NodeProgress(node) for node in members]
+            errors = preflight.screen(run, Roll(_restart(run, restarts), restarts, Importance.ESSENTIAL)).all
         if self.drops:
             errors += [
                 (node.name, node.error)

@@ -6,7 +6,7 @@ from k8s_core.master.actions import update
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
 from k8s_core.master.nodes import findings
 from k8s_core.master.nodes.wording import by_reason, some
-from k8s_core.master.roll import roll
+from k8s_core.master.roll import preflight
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.nodes import node_health
@@ -40,7 +40,7 @@ def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> 
         advice = "no modules of this version of the formula. A real run sends them."
         unknown |= {node.name: advice for node in unsynced if node.name not in registering}
     if remarks:
-        yield warning(roll.PREFLIGHT, *by_reason(remarks))
+        yield warning(preflight.TITLE, *by_reason(remarks))
     if unknown and run.test:
         yield Report(TITLE, Result(f"Not known yet: {' '.join(by_reason(unknown))}", Outcome.UNKNOWN))
     elif unknown:

@@ -5,21 +5,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from k8s_core.master.actions import registration
-from k8s_core.master.engine.step import Run
+from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import ignores, override, some
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import drain
-from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.roll.roll import Roll
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.state import Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.displacement import Limits
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
-from k8s_core.model.runs.result import Result
+from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
+from k8s_core.model.runs.result import Outcome, Result
 
 
 def is_due(run: Run, node: Node) -> bool:
@@ -40,7 +41,7 @@ def roll(run: Run, members: Sequence[Node]) -> Roll:
     emptied = (
         jobs.ask(run, remote.api.displaced({name: limits[name] | {"daemons": False} for name in displaced})) if displaced else {}
     )
-    return Roll(Marking(displaced), [NodeTask(node, drains=node.name in emptied) for node in members])
+    return Roll(Marking(displaced), [NodeProgress(node, "yes" if node.name in emptied else "no") for node in members])
 
 
 def _limits(run: Run, node: Node) -> Limits:
@@ -57,6 +58,7 @@ class Marking(Action):
     displaced: Mapping[str, str]  # by node, which pods it would lose
     previous: dict[str, Marks] = field(default_factory=dict)
     name = "change of labels and taints"
+    stages = roll_stages.CHANGE
     has_test_pod = False
     can_roll_back = can_revert = True
 
@@ -66,26 +68,34 @@ class Marking(Action):
     def has_rolled_back(self, node: Node) -> bool:
         return node.notes["rollback"]["change"] == self.change(node)
 
-    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
-        node = task.node
-        if task.name in self.displaced and not ignores(run, "displaced-pods", node):
-            advice = "let the rollout drain the nodes first" if task.drains else "accept that"
+    def can_hurt_pods(self, member: NodeProgress) -> bool:
+        return member.name in self.displaced
+
+    def errors(self, run: Run, member: NodeProgress) -> Iterator[str]:
+        node, drains = member.node, member.drain == "yes"
+        if node.name in self.displaced and not ignores(run, "displaced-pods", node):
+            advice = "let the rollout drain the nodes first" if drains else "accept that"
             how = override(run, "displaced-pods", self.displaced)
-            yield f"{self.displaced[task.name]}. Correct the pillar, or {advice}. {how}"
-        is_tainted = task.drains and _limits(run, node)["taints"] and not ignores(run, "last-worker", node)
-        if is_tainted and not any(drain.spares(run, node, self.displaced)):
+            yield f"{self.displaced[node.name]}. Correct the pillar, or {advice}. {how}"
+        is_tainted = drains and _limits(run, node)["taints"] and not ignores(run, "last-worker", node)
+        if is_tainted and not any(peer.works and not peer.cordon for peer in run.nodes.peers(node, self.displaced)):
             yield f"with the declared taints, no node would be left for its pods. {override(run, 'last-worker', self.displaced)}"
 
-    def without_drain(self, task: NodeTask) -> str:
+    def without_drain(self, node: Node) -> str:
         return "a taint deletes the pods on the node whatever their budgets, and so does a restart without a label that they need"
 
-    def title(self, batch: Batch) -> str:
-        return f"Set the labels and taints of {some(task.name for task in batch)}"
+    def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
+        marks = registration.declared(member.node for member in wave)
+        result = Result(f"{some(marks)} would get the declared labels and taints.", Outcome.PLANNED, marks)
+        yield Report(self.title(wave), result, about="nodes")
 
-    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
-        self.previous |= {task.name: shares.marks(run.config["pki"], task.node.id) for task in batch}
-        registration.mark(run, registration.declared(task.node for task in batch))
-        return super().apply(run, batch)
+    def title(self, wave: Wave) -> str:
+        return f"Set the labels and taints of {roll_stages.names(wave)}"
+
+    def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
+        self.previous |= {member.name: shares.marks(run.config["pki"], member.node.id) for member in wave}
+        registration.mark(run, registration.declared(member.node for member in wave))
+        return {member.name: outcome() for member in wave}
 
     def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         former = {name: self.previous[name] for name, error in errors.items() if error and name in self.previous}
@@ -96,12 +106,9 @@ class Marking(Action):
 
     revert = conclude
 
-    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
-        members = [task.node for task in batch if run.test or not outcomes[task.name]["error"]]
+    def report(self, run: Run, wave: Wave) -> Result:
+        members = [member.node for member in wave if not member.update["error"]]
         for node in filter(self.has_rolled_back, members):
             node.notes["rollback"] = node_notes.empty()["rollback"]
         marks = registration.declared(members)
-        message = (
-            f"{some(marks)} {'would get' if run.test else 'got'} the declared labels and taints." if marks else "Rolled back."
-        )
-        return Result(message, run.changed, marks)
+        return Result(f"{some(marks)} got the declared labels and taints.", changes=marks)

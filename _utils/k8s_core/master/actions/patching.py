@@ -1,7 +1,7 @@
 """This module defines the reboot as an action of the roll."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from k8s_core.master.actions.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, Settle
 from k8s_core.master.actions.reboot_progress import RebootProgress
@@ -10,11 +10,19 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
-from k8s_core.master.roll import drain, recheck
-from k8s_core.master.roll.action import Action, Batch, Members
+from k8s_core.master.roll import (
+    conditions,
+    cordons,
+    planning,
+    recheck,
+)
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll.action import Action
 from k8s_core.master.state import node_notes
+from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node, NodeKind
-from k8s_core.model.runs.result import Result
+from k8s_core.model.nodes.progress import Wave
+from k8s_core.model.runs.result import Outcome, Result
 
 
 def check_controllers(run: Run, names: list[str]) -> Iterator[Step]:
@@ -38,43 +46,85 @@ def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, st
     }, {} if run.request.is_preview else replies.errors
 
 
+def apply_sls(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    """Apply the operator's SLS while the machines still serve."""
+    minions, sls = [member.node.minion for member in wave], run.request.reboot.sls
+    if sls:
+        yield ApplyOwn(f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, wave=wave)
+    if sls and not run.test and minions[0] in run.config["controllers"]:
+        yield from check_controllers(run, minions)
+
+
+def find_due(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    """Ask which machines are to be rebooted. Only those are drained."""
+    due, errors = requiring(run, [member.node for member in wave])
+    for member in wave:
+        member.drain = "yes" if member.node.minion in due else "no"
+        member.trouble = Failed(errors[member.name]) if member.name in errors else None
+    if idle := [member.node.minion for member in wave if member.drain == "no"]:
+        yield skip(run, idle)
+
+
+def check_drain_again(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    """Ask again whether the cluster can bear the drain, because the SLS may have taken an hour."""
+    members = [member for member in wave if member.drain == "yes" and member.node.api]
+    if not (members and (run.request.reboot.sls or run.request.reboot.if_required)):
+        return
+    yield from () if all(member.node.is_in_drain for member in members) else conditions.steps(run, have_held=True)
+    forecast = planning.ask(run, planning.order(run, action, members, len(members)))["forecast"]
+    blocked = planning.blocked(run, action, forecast)
+    for member in members:
+        member.trouble = Failed(blocked[member.name]) if member.name in blocked else None
+        member.placeless = forecast["placeless"].get(member.name, [])
+
+
+def reboot(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    if not (members := [member for member in wave if member.drain == "yes"]):
+        return
+    minions, progress = [member.node.minion for member in members], run.kept(Patching).progress
+    yield Reboot(f"Reboot {some(minions)}", minions, progress, members)
+    if (minion := minions[0]) in run.config["controllers"]:
+        yield CheckHealth(f"Check the health of {minion}", [minion], options=options(run.config))
+        yield Settle(f"Wait until {minion} takes requests", [minion], progress)
+
+
+def record_done(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    yield mark_done(run.kept(Patching).progress, [member.node.minion for member in wave])
+
+
 @dataclass
 class Patching(Action):
     """Applies the operator's SLS to machines, and then reboots those whose reboot is due."""
 
     progress: RebootProgress
-    due: set[str] = field(default_factory=set)  # the minions of the present wave that are rebooted; ``draining`` sets it
     name = "reboot"
+    stages = (
+        roll_stages.record_baseline,
+        apply_sls,
+        find_due,
+        check_drain_again,
+        roll_stages.drain,
+        reboot,
+        *roll_stages.PASS_GATE,
+        *roll_stages.RETURN_TO_SERVICE,
+        record_done,
+    )
     begins_with_controllers = True
 
-    def has_preparation(self, run: Run) -> bool:
-        return bool(run.request.reboot.sls)
+    def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
+        yield from apply_sls(run, self, wave)
+        yield from find_due(run, self, wave)
+        if minions := [member.node.minion for member in wave if member.drain == "yes"]:
+            self.progress.boot_ids |= dict.fromkeys(minions, "")  # for the summary; a dry run saves nothing
+            result = Result(f"{some(minions)} would be rebooted.", Outcome.PLANNED, dict.fromkeys(minions, "reboot"))
+            yield Report(f"Reboot {some(minions)}", result, about="reboot")
+        yield from record_done(run, self, wave)
 
-    def prepare(self, run: Run, members: Members) -> Iterator[Step]:
-        minions, sls = [task.node.minion for task in members.tasks], run.request.reboot.sls
-        yield ApplyOwn(f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, members=members)
-        if not run.test and minions[0] in run.config["controllers"]:
-            yield from check_controllers(run, minions)
+    def title(self, wave: Wave) -> str:
+        return f"Reboot {roll_stages.names(wave)}"
 
-    def draining(self, run: Run, members: Members) -> Batch:
-        self.due, errors = requiring(run, [task.node for task in members.tasks])
-        members.drop(errors)
-        return [task for task in members.tasks if task.node.minion in self.due]
-
-    def disturb(self, run: Run, members: Members) -> Iterator[Step]:
-        if idle := [task.node.minion for task in members.tasks if task.node.minion not in self.due]:
-            yield skip(run, idle)
-        if minions := [task.node.minion for task in members.tasks if task.node.minion in self.due]:
-            yield Reboot(f"Reboot {some(minions)}", minions, self.progress, members)
-        if minions and not run.test and (minion := minions[0]) in run.config["controllers"]:
-            yield CheckHealth(f"Check the health of {minion}", [minion], options=options(run.config))
-            yield Settle(f"Wait until {minion} takes requests", [minion], self.progress)
-
-    def timeout_s(self, run: Run) -> float:
-        return run.request.reboot.timeout_s if self.due else super().timeout_s(run)
-
-    def finish(self, run: Run, batch: Batch) -> Iterator[Step]:
-        yield mark_done(self.progress, [task.node.minion for task in batch])
+    def timeout_s(self, run: Run, wave: Wave) -> float:
+        return run.request.reboot.timeout_s if any(member.drain == "yes" for member in wave) else super().timeout_s(run, wave)
 
 
 def skip(run: Run, minions: Sequence[str]) -> Step:
@@ -106,4 +156,4 @@ def release(run: Run) -> Iterator[Step]:
             inventory.save(run, node)
     inventory.find_controllers(run)
     yield from recheck.steps(run, [node for node in members if node.reports], 0, is_required=False)
-    yield from drain.uncordon_leftovers(run)
+    yield from cordons.lift_leftovers(run)

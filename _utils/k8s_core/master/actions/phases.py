@@ -15,9 +15,14 @@ from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.nodes.wording import by_reason, override
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import drain, roll
+from k8s_core.master.roll import (
+    cordons,
+    debts,
+    loop,
+)
+from k8s_core.master.roll import preflight as roll_preflight
 from k8s_core.master.roll import recheck as rechecks
-from k8s_core.master.roll.roll import Roll
+from k8s_core.master.roll.state import Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import node_schema
@@ -64,7 +69,7 @@ def _declaration_error(run: Run) -> str:
     return ""
 
 
-@phase(roll.PREFLIGHT, when=lambda run: inventory.has_nodes(run.config))
+@phase(roll_preflight.TITLE, when=lambda run: inventory.has_nodes(run.config))
 def preflight(run: Run) -> Iterator[Step]:
     """
     Run the nodes' preflight before the control plane changes. The preflight runs again before the nodes change.
@@ -82,11 +87,11 @@ def preflight(run: Run) -> Iterator[Step]:
     if run.nodes.listing_error:  # the rollout may be what lets the API list them again
         return
     work, ending = node_work.plan(run, is_early=True), "Nothing was changed, not even the control plane."
-    if errors := [*work.errors, *_departure(run, plan.membership.leaving).screen(run).errors]:
+    if errors := [*work.errors, *removal.errors(run, _departure(run, plan.membership.leaving))]:
         way_out = "" if run.request.remove else " To deploy everything but the nodes: skip='*'."  # `remove` needs its nodes
-        yield roll.refuse(run, [*dict.fromkeys(errors)], ending + way_out)
+        yield roll_preflight.refuse(run, [*dict.fromkeys(errors)], ending + way_out)
     elif not run.test:
-        yield from validation.steps(run, [task.node for task in work.tasks], True, ending)
+        yield from validation.steps(run, [member.node for member in work.members], True, ending)
 
 
 def _have_leaving_controllers(run: Run) -> bool:
@@ -98,7 +103,7 @@ def _have_leaving_controllers(run: Run) -> bool:
 def remove_from_former_controllers(run: Run) -> Iterator[Step]:
     """Drain and remove the kubelets of former controllers, while their own API servers still serve them."""
     yield SurveyNodes()
-    yield from _departure(run, controllers.plan_of(run).membership.leaving).steps(run)
+    yield from removal.remove(run, _departure(run, controllers.plan_of(run).membership.leaving))
 
 
 def _departure(run: Run, leaving: Collection[str]) -> Roll:
@@ -155,7 +160,7 @@ def keep_connected(run: Run) -> Iterator[Step]:
     yield from pod_network.after_restore(run)
     if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(NodeKind.MANUAL):
         yield Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares, about="nodes")
-    yield from due.restarts.steps(run)
+    yield from loop.steps(run, due.restarts)
 
 
 @phase("Plan the update of the nodes")
@@ -175,15 +180,16 @@ def plan(run: Run) -> Iterator[Step]:
 def recover(run: Run) -> Iterator[Step]:
     """Reconnect the nodes that are cut off, even if the preflight has failed. Then clear away what would block an update."""
     work, reconnections = run.kept(NodeWork), credentials.due(run, is_deploy=True).reconnections
-    renamed, rollbacks = [run.nodes[name] for name in removal.renamed(run)], rollback.roll(work.updates.tasks)
+    renamed = [run.nodes[name] for name in removal.renamed(run)]
+    rollbacks = rollback.roll(member.node for member in work.updates.members)
     yield from credentials.reconnect(run, reconnections)
     if work.errors:
-        yield roll.refuse(run, work.errors)
-    aside.add_lacking(run, inventory.UPDATE, node_work.unreached(run, work) | roll.joined(work.troubles))
-    yield from removal.roll(run, renamed).steps(run)
-    if rollbacks.tasks and not run.test:
-        yield from rollbacks.steps(run)
-    if (reconnections.tasks or renamed or rollbacks.tasks) and not run.test:
+        yield roll_preflight.refuse(run, work.errors)
+    aside.add_lacking(run, inventory.UPDATE, node_work.unreached(run, work) | roll_preflight.joined(work.troubles))
+    yield from removal.remove(run, removal.roll(run, renamed))
+    if rollbacks.members and not run.test:
+        yield from loop.steps(run, rollbacks)
+    if (reconnections.members or renamed or rollbacks.members) and not run.test:
         yield SurveyNodes()
 
 
@@ -196,13 +202,13 @@ def prepare_machines(run: Run) -> Iterator[Step]:
     if run.nodes is not work.survey:  # only a new survey has the version of a runtime that was just installed
         work = run.keep(node_work.plan(run))
     if work.errors:
-        yield roll.refuse(run, work.errors)
+        yield roll_preflight.refuse(run, work.errors)
 
 
 @phase(validation.TITLE)
 def check_files(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
-    yield from validation.steps(run, [task.node for task in work.tasks], run.test)
+    yield from validation.steps(run, [member.node for member in work.members], run.test)
     yield from (*_name_lost_settings(work), *_name_replaced_edits(run, work))
 
 
@@ -212,7 +218,7 @@ def _name_lost_settings(work: NodeWork) -> Iterator[Step]:
 
     If ``rollout:adopt`` was set from the start, the operator has not seen the refusal that lists these settings.
     """
-    members = [task.node for task in work.updates.tasks]
+    members = [member.node for member in work.updates.members]
     reports = {
         node.name: handover.report(node.target, node.machine)
         for node in members
@@ -225,7 +231,9 @@ def _name_lost_settings(work: NodeWork) -> Iterator[Step]:
 def _name_replaced_edits(run: Run, work: NodeWork) -> Iterator[Step]:
     """Warn about the files that somebody has edited on a node, and that its update replaces."""
     verb = "would replace" if run.test else "replaces"
-    edits = [(task.name, path) for task in work.updates.tasks if task.node.machine for path in task.node.machine["edited"]]
+    edits = [
+        (member.name, path) for member in work.updates.members if member.node.machine for path in member.node.machine["edited"]
+    ]
     if lines := by_reason(
         (name, f"{path} was edited on the machine. Its update {verb} it, and keeps a copy as {path}{node_schema.EDITED}.")
         for name, path in edits
@@ -237,32 +245,32 @@ def _name_replaced_edits(run: Run, work: NodeWork) -> Iterator[Step]:
 def put_into_service(run: Run) -> Iterator[Step]:
     """Uncordon and admit the nodes that need no change for that, since the pods of the next drain need the room."""
     work = run.kept(NodeWork)
-    draining = {task.name for task in (*work.updates.tasks, *work.marking.tasks) if task.drains}
-    yield from drain.uncordon_leftovers(run, but=draining - run.set_aside.keys())
+    draining = {member.name for member in (*work.updates.members, *work.marking.members) if member.drain == "yes"}
+    yield from cordons.lift_leftovers(run, but=draining - run.set_aside.keys())
     if not run.test:
-        marking = {task.name for task in work.marking.tasks}
+        marking = {member.name for member in work.marking.members}
         registration.note_marks(run, [node for node in work.machines if node.name not in marking])
     yield from registration.admit(work.to_admit(is_changing=False))
 
 
 @phase("Install the new nodes")
 def install(run: Run) -> Iterator[Step]:
-    return run.kept(NodeWork).installation.steps(run)
+    return node_work.install(run, run.kept(NodeWork).installation)
 
 
 @phase("Update the kubelets")
 def update_kubelets(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
-    joining = [task.node for task in work.updates.tasks if task.is_in_service and pod_network.is_joining(task.node)]
-    yield from work.marking.steps(run)
-    yield from work.updates.steps(run)
+    joining = [member.node for member in work.updates.members if member.is_in_service and pod_network.is_joining(member.node)]
+    yield from loop.steps(run, work.marking)
+    yield from loop.steps(run, work.updates)
     # Without a pod network they had no baseline, so the gate has started no pod there.
     yield from registration.admit([node for node in joining if node.name not in {*run.stranded, *run.set_aside}])
 
 
 @phase("Update the nodes' credentials")
 def update_credentials(run: Run) -> Iterator[Step]:
-    yield from credentials.due(run, is_deploy=True).restarts.steps(run)
+    yield from loop.steps(run, credentials.due(run, is_deploy=True).restarts)
     if not run.test:  # for a certificate that has got another address, while the other files have stayed the same
         yield from renewal.steps(run)
 
@@ -302,6 +310,7 @@ def check_after_member_change(run: Run) -> Iterator[Step]:
         yield warning(FORMER, *texts)
 
 
+await_workloads = Phase("Wait for the workloads of earlier drains", debts.remaining)
 name_unrenewed = Phase("", renewal.name_unrenewed)
 forget_obsolete = Phase("", aside.forget_obsolete)
 name_skipped = Phase("", aside.name_skipped)

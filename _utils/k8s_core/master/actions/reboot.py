@@ -12,9 +12,12 @@ from k8s_core.master.minions import remote
 from k8s_core.master.minions.remote import Replies
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import leave_out, some, subject
-from k8s_core.master.roll import drain
-from k8s_core.master.roll.action import Members
+from k8s_core.master.roll import (
+    trials,
+)
+from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.node_reports import BootStatus
+from k8s_core.model.nodes.progress import Wave, outcome
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
@@ -40,16 +43,18 @@ class CheckRestartable(Step):
 class ApplyOwn(jobs.ApplyOnNodes):
     """Applies the operator's own SLS, which are not part of the formula. A worker on which a state fails leaves its wave."""
 
-    members: Members = field(kw_only=True)
+    wave: Wave = field(kw_only=True)
     prefix = ""
 
     def execute(self, run: Run) -> Result:
+        for member in self.wave:
+            trials.begin(run, member)
         result, errors = self.tolerantly(run)
         is_invalid = any(isinstance(response, list) for response in result.responses.values())  # it does not render
         if not errors or is_invalid or run.test or self.machines[0] in run.config["controllers"]:
             return result
-        failed = [task for task in self.members.tasks if task.node.minion in errors]
-        self.members.drop({task.name: f"{', '.join(self.sls)} has failed there: {errors[task.node.minion]}" for task in failed})
+        for member in (member for member in self.wave if member.node.minion in errors):
+            member.trouble = Failed(f"{', '.join(self.sls)} has failed there: {errors[member.node.minion]}")
         return jobs.without(result, errors)
 
 
@@ -113,15 +118,13 @@ class Reboot(RebootStep):
     A worker that does not reboot leaves its wave. One that does not return fails at the gate, which the others still pass.
     """
 
-    members: Members
+    wave: Wave
     changes_machines = True
 
     def execute(self, run: Run) -> Result:
-        if run.test:
-            self.progress.boot_ids |= dict.fromkeys(self.machines, "")  # for the summary; a test run saves nothing
-            return Result(f"{some(self.machines)} would be rebooted.", Outcome.PLANNED, dict.fromkeys(self.machines, "reboot"))
+        for member in self.wave:
+            trials.begin(run, member)
         troubles = self._begin(run)
-        drain.keep_cordoned(run)
         began, minions = time.monotonic(), [minion for minion in self.machines if minion in self.progress.boot_ids]
         stayed, lost = self.await_boots(run, minions) if minions else ([], {})
         troubles = dict.fromkeys(stayed, "did not reboot. See `journalctl -u kubernetes-reboot` there.") | troubles
@@ -131,9 +134,11 @@ class Reboot(RebootStep):
                 if lost
                 else FormulaError(f"{controller} {troubles[controller]} Its components were started again.")
             )
-        names = {task.node.minion: task.name for task in self.members.tasks}
-        self.members.failures |= {names[minion]: f"it {error}" for minion, error in lost.items()}
-        self.members.drop({names[minion]: f"it {error}" for minion, error in troubles.items() if minion not in lost})
+        for member in self.wave:
+            if (minion := member.node.minion) in lost:
+                member.report(outcome(f"it {lost[minion]}"))
+            elif minion in troubles:
+                member.trouble = Failed(f"it {troubles[minion]}")
         if not (back := [minion for minion in minions if minion not in lost and minion not in troubles]):
             return Result("No machine is back with a new boot id.")
         opening = subject(back, "is", "are") if len(self.machines) > 1 else "It is"

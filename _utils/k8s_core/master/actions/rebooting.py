@@ -12,12 +12,20 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Phase, Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import aside, inventory
 from k8s_core.master.nodes.wording import some
-from k8s_core.master.roll import drain, gate, roll
+from k8s_core.master.roll import (
+    cordons,
+    debts,
+    gate,
+    loop,
+    polling,
+    preflight,
+)
 from k8s_core.master.roll import progress as wave_progress
-from k8s_core.master.roll.action import NodeTask
+from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.types import Config
 from k8s_core.model.nodes import node_health, node_reports, trial
 from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.progress import NodeProgress
 from k8s_core.model.runs.operation import Operation, OperationKind
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import globs, messages
@@ -98,7 +106,7 @@ def reboot(run: Run) -> Iterator[Step]:
 
 def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: list[str]) -> Iterator[Step]:
     rebooted, members = dict(progress.boot_ids), patching.machines(run, [*progress.nodes, *interrupted])
-    action, skipped, wanted = patching.Patching(progress), _skipped(run), run.request.reboot
+    action, skipped, wanted = run.keep(patching.Patching(progress)), _skipped(run), run.request.reboot
     for node in (members[minion] for minion in interrupted if any(other.is_ready for other in run.nodes)):
         if node.cordon == "formula" and not node.notes["trial"]:  # release 1.1 kept no baseline
             node.notes["trial"] = trial.assumed(action.name, action.name, "kubelet", node_health.READY)
@@ -112,27 +120,30 @@ def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: li
     idle = [
         node.minion for node in due if not (node.error or node.minion in required or wanted.sls or action.name in node.unverified)
     ]
-    tasks = [
-        NodeTask(node, node.minion in required, may_drain=True) for node in due if not node.error and node.minion not in idle
+    waiting = [
+        NodeProgress(node, "yes" if node.minion in required else "maybe")
+        for node in due
+        if not node.error and node.minion not in idle
     ]
-    reboots = roll.Roll(action, tasks, batch_size=run.request.batch_size or 1)
+    reboots = Roll(action, [*waiting], batch_size=run.request.batch_size or 1)
     # A machine at which an earlier run ended may be down, and only a confirmed run waits for it.
-    if (run.request.confirm or not interrupted) and (errors := reboots.screen(run).errors):
-        yield roll.refuse(run, errors, "No machine was rebooted.")
+    if (run.request.confirm or not interrupted) and (errors := preflight.screen(run, reboots).errors):
+        yield preflight.refuse(run, errors, "No machine was rebooted.")
     elif not run.request.confirm:
         yield _question(run, progress, reboots, [minion for minion in left if members[minion] not in due])
     else:
         troubled = [
-            task.node
-            for task in tasks
-            if task.node.api and not (task.node.works or node_reports.lacks_only_network(task.node.api))
+            member.node
+            for member in waiting
+            if member.node.api and not (member.node.works or node_reports.lacks_only_network(member.node.api))
         ]
-        yield from drain.uncordon_leftovers(run)  # before the next drain, whose pods need the room
+        yield from cordons.lift_leftovers(run)  # before the next drain, whose pods need the room
         yield from [patching.skip(run, idle)] if idle else ()
         # A machine that has rebooted keeps its trial, and the roll checks that first.
         if finished := [minion for minion in left if minion in idle or members[minion] not in due]:
             yield patching.mark_done(progress, finished)
-        yield from reboots.steps(run)
+        yield from loop.steps(run, reboots)
+        yield from debts.remaining(run)
         if troubled := [node for node in troubled if node.minion in progress.done and not run.test]:
             yield CheckMended(f"Check whether the reboot has mended {some(node.name for node in troubled)}", troubled)
         yield Finish("Finish the reboot", progress, rebooted)
@@ -156,7 +167,7 @@ class CheckMended(Step):
 
     def execute(self, run: Run) -> Result:
         members = self.members
-        for _ in run.deadline(min(gate.TEST_POD_S, run.request.reboot.timeout_s)).attempts(drain.POLL_S):
+        for _ in run.deadline(min(gate.TEST_POD_S, run.request.reboot.timeout_s)).attempts(polling.POLL_S):
             gate.observe(run, gate.vitals(run, members), [node.name for node in members if node.is_ready], 0, {})
             if not (members := [node for node in members if not node.works]):
                 return Result("It works again.")
@@ -164,12 +175,12 @@ class CheckMended(Step):
         return Result(f"{some(node.name for node in members)} still does not work.")
 
 
-def _question(run: Run, progress: RebootProgress, reboots: roll.Roll, awaited: list[str]) -> Step:
+def _question(run: Run, progress: RebootProgress, reboots: Roll, awaited: list[str]) -> Step:
     """Return the step that shows the whole reboot, and asks the operator to confirm it."""
-    forecast = reboots.forecast(run)
+    forecast = loop.forecast(run, reboots)
     planned = {name for wave in forecast["waves"] for name in wave}
-    members = {task.node.minion: task.node for task in reboots.tasks if task.name in planned}
-    aside.add(run, roll.joined(reboots.screen(run).troubles))
+    members = {member.node.minion: member.node for member in reboots.members if member.name in planned}
+    aside.add(run, preflight.joined(preflight.screen(run, reboots).troubles))
     lines = [
         *_describe(run, progress, members, awaited),
         *wave_progress.describe(reboots.action.name, forecast),
@@ -177,10 +188,11 @@ def _question(run: Run, progress: RebootProgress, reboots: roll.Roll, awaited: l
     ]
     if not run.request.batch_size and (count := len(members.keys() - run.config["controllers"].keys())) > 2:
         size = "10%" if count >= 30 else max(count // 4, 2)
-        if (waves := len(reboots.forecast(run, size)["waves"])) < len(forecast["waves"]):
+        if (waves := len(loop.forecast(run, reboots, size)["waves"])) < len(forecast["waves"]):
             lines.append(f"With batch_size={size}, the workloads allow it in {waves} waves.")
     step = question("Confirm the reboot", "\n".join(lines))
-    return replace(step, result=replace(step.result, fields=wave_progress.fields(run, reboots.action.name, forecast)))
+    fields = wave_progress.fields(run, reboots.action.name, forecast["waves"], forecast["blockers"])
+    return replace(step, result=replace(step.result, fields=fields))
 
 
 def _describe(run: Run, progress: RebootProgress, members: dict[str, Node], awaited: list[str]) -> list[str]:

@@ -1,7 +1,7 @@
 """This module removes the nodes that the pillar no longer declares."""
 
 import functools
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from k8s_core.master.controllers import departure
@@ -11,13 +11,26 @@ from k8s_core.master.nodes import handback, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import eviction
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import drain
-from k8s_core.master.roll.action import Action, Members, NodeTask
-from k8s_core.master.roll.roll import Errors, Roll
+from k8s_core.master.roll import (
+    conditions,
+    cordons,
+    debts,
+    planning,
+    preflight,
+    progress,
+    recheck,
+    stopping,
+)
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll import wave as waves
+from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.state import Errors, Importance, Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.progress import NodeProgress, NodeState, Wave
+from k8s_core.model.nodes.waves import Forecast
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import globs, messages
@@ -105,11 +118,60 @@ def rename_errors(run: Run) -> Errors:
     ]
 
 
-def roll(run: Run, members: Sequence[Node], must_finish: bool = True) -> Roll:
-    """Return the roll that drains and removes these nodes."""
+def roll(run: Run, nodes: Sequence[Node], importance: Importance = Importance.ESSENTIAL) -> Roll:
+    """Return the roll that drains and removes these nodes. A machine that does not respond is not drained."""
     successors = {name: node.minion for name, node in renamed(run).items()}
-    tasks = [NodeTask(node, not node.error or node.name in successors, is_in_service=not node.error) for node in members]
-    return Roll(Removal(successors, _stranded(run, members)), tasks, must_finish=must_finish)
+    members = [
+        NodeProgress(node, "no" if node.error and node.name not in successors else "yes", not node.error) for node in nodes
+    ]
+    return Roll(Removal(successors, _stranded(run, nodes)), members, importance, batch_size=1)
+
+
+def errors(run: Run, removals: Roll) -> Errors:
+    """Return what refuses a removal. If the command needs every node to go, so does a drain that is blocked."""
+    found = preflight.screen(run, removals).errors
+    if found or removals.importance is not Importance.ESSENTIAL:
+        return found
+    return [*planning.blocked(run, removals.action, _forecast(run, removals, removals.members)).items()]
+
+
+def remove(run: Run, removals: Roll) -> Iterator[Step]:
+    """Yield the steps that remove nodes, one at a time."""
+    if found := errors(run, removals):
+        yield preflight.refuse(run, found)
+    yield from preflight.steps(run, removals)
+    if members := removals.having(NodeState.WAITING):
+        others = [node for node in run.nodes if node.cordon == "formula" and node.kind is not NodeKind.LEAVING]
+        yield from recheck.briefly(run, others, but=Removal.name)  # the drained pods need the room
+        yield progress.announce(removals, _forecast(run, removals, members))
+    for member in members:
+        yield from _remove(run, removals, member)
+        yield from stopping.for_troubles(run, removals)
+    yield from cordons.lift(member.node for member in removals.having(NodeState.SET_ASIDE))
+    yield from stopping.name_gaps(run, removals)
+
+
+def _remove(run: Run, removals: Roll, member: NodeProgress) -> Iterator[Step]:
+    if member.drain == "yes" and not run.test:
+        yield from debts.before_drain(run, [member.node])
+        yield from conditions.steps(run)
+    forecast = _forecast(run, removals, [member])
+    if blocked := planning.blocked(run, removals.action, forecast):
+        removals.set_aside(run, [member], blocked)
+    elif run.test:
+        yield from removals.action.preview(run, [member])
+    else:
+        member.placeless = forecast["placeless"].get(member.name, [])
+        later = [other.node for other in removals.having(NodeState.WAITING) if other is not member and other.node.api]
+        if later and member.drain == "yes":  # the drained pods must not go to a node that is removed next
+            yield cordons.Cordon(f"Cordon {some(node.name for node in later)}", later)
+        yield from waves.steps(run, removals, [member])
+
+
+def _forecast(run: Run, removals: Roll, members: Wave) -> Forecast:
+    leaving = [member.name for member in removals.members if member.state is not NodeState.SET_ASIDE]
+    order = planning.order(run, removals.action, members, removals.batch_size)
+    return planning.ask(run, order | {"leaving": leaving}, is_whole=True)["forecast"]
 
 
 def _stranded(run: Run, members: Sequence[Node]) -> dict[str, str]:
@@ -123,24 +185,36 @@ def _stranded(run: Run, members: Sequence[Node]) -> dict[str, str]:
     }
 
 
+def remove_node(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    assert isinstance(action, Removal)
+    return (RemoveNode(action.title([member]), member.node, action.successors.get(member.name, "")) for member in wave)
+
+
 @dataclass
 class Removal(Action):
-    """Removes drained nodes from the cluster, one at a time."""
+    """Removes a node from the cluster, once its workloads run elsewhere."""
 
     successors: Mapping[str, str]  # the new minion IDs of renamed machines
     stranded: Mapping[str, str]  # by node, the error about its local volumes
     name = "removal"
-    affects_pods = has_test_pod = False
-    removes = True
+    stages = (roll_stages.drain, roll_stages.await_workloads, remove_node)
+    has_test_pod = False
 
-    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
-        if task.name in self.stranded:
-            yield self.stranded[task.name]
-        if task.node.error and task.node.reports and task.name not in self.successors:
-            yield f"{task.node.error} Its kubelet runs, and would register again. Start the minion, or switch the machine off."
+    def errors(self, run: Run, member: NodeProgress) -> Iterator[str]:
+        node = member.node
+        if node.name in self.stranded:
+            yield self.stranded[node.name]
+        if node.error and node.reports and node.name not in self.successors:
+            yield f"{node.error} Its kubelet runs, and would register again. Start the minion, or switch the machine off."
 
-    def disturb(self, run: Run, members: Members) -> Iterable[Step]:
-        return [RemoveNode(f"Remove {task.name}", task.node, self.successors.get(task.name, "")) for task in members.tasks]
+    def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
+        for member in wave:
+            del run.nodes.nodes[member.name]  # for the rest of the preview
+            result = Result(f"{member.name} would be drained and removed.", Outcome.PLANNED, {member.name: "removed"})
+            yield Report(self.title([member]), result, about="nodes")
+
+    def title(self, wave: Wave) -> str:
+        return f"Remove {roll_stages.names(wave)}"
 
 
 @dataclass(frozen=True)
@@ -153,11 +227,7 @@ class RemoveNode(Step):
 
     def execute(self, run: Run) -> Result:
         node, name = self.node, self.node.name
-        if run.test:
-            del run.nodes.nodes[name]
-            return Result(f"{name} would be drained and removed.", Outcome.PLANNED, {name: "removed"})
-        cordoned = [other for step in run.undo if isinstance(step, drain.Uncordon) for other in step.names]
-        drain.keep_cordoned(run, but=[other for other in cordoned if other != name])
+        node.api = None  # so that it is not uncordoned if this fails
         if self.successor or not node.error:
             with run.transport.limited(jobs.change_s(run)):
                 run.call(self.successor or node.minion, remote.node.remove())
@@ -180,11 +250,11 @@ def steps(run: Run) -> Iterator[Step]:
     members = confirmed(run)
     others = [node for node in _leaving(run) if node not in members]
     yield from [handback.HandBack(f"Cancel the takeover of {node.name}", node) for node in handback.due(run)]
-    yield from roll(run, members, must_finish=False).steps(run)
+    yield from remove(run, roll(run, members, Importance.REQUIRED))
     if staying := [node.id for node in others]:
         message = f"{some(staying)}: no longer declared.\n  To drain and remove: {_command(run, staying)}"
-        if errors := _stranded(run, others):
-            yield warning(TITLE, *by_reason({name: f"its removal will be refused: {error}" for name, error in errors.items()}))
+        if stranded := _stranded(run, others):
+            yield warning(TITLE, *by_reason({name: f"its removal will be refused: {error}" for name, error in stranded.items()}))
         if run.test:
             yield Report(TITLE, Result(message, Outcome.PLANNED, dict.fromkeys(staying, "no longer declared")), about="nodes")
         else:

@@ -8,6 +8,9 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, refusal, warning
 from k8s_core.master.nodes import changes
 from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.master.roll import (
+    preflight,
+)
 from k8s_core.model.nodes.inventory import NodeKind
 from k8s_core.model.runs.request import command
 
@@ -35,12 +38,12 @@ def _missing(run: Run) -> KubeletUpdate:
 
 @phase("Install the missing kubelets")
 def install_missing(run: Run) -> Iterator[Step]:
-    run.stranded |= dict(work.installation_roll(run, _missing(run)).screen(run).all)
+    run.stranded |= dict(preflight.screen(run, work.installation_roll(_missing(run))).all)
     if members := [change.node for change in _missing(run).changes.values()]:
         if not run.test:
             yield update.IssueNodeFiles(members=members)
         yield from work.prepare(run, members)
-        yield from work.installation_roll(run, _missing(run)).steps(run)
+        yield from work.install(run, work.installation_roll(_missing(run)))
 
 
 @phase(BACK)

@@ -1,15 +1,16 @@
 """This module rolls back interrupted changes for which the master has no baseline, so that it can take one."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 from k8s_core.master.actions import update
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import changes
-from k8s_core.master.nodes.wording import some
-from k8s_core.master.roll.action import Action, Batch, NodeTask, outcome
-from k8s_core.master.roll.roll import Roll
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.state import Importance, Roll
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
 from k8s_core.model.runs.result import Result
 
 
@@ -17,30 +18,32 @@ class Rollback(Action):
     """Returns a node to its good generation. Like any change, that needs a drain if running containers would not survive it."""
 
     name = "rollback"
-    affects_pods = has_test_pod = False  # the update that follows tries a test pod
+    # It has no gate. The update that follows has one.
+    stages = (roll_stages.drain, roll_stages.apply_change, roll_stages.keep_change, *roll_stages.RETURN_TO_SERVICE)
+    has_test_pod = False
 
-    def without_drain(self, task: NodeTask) -> str:
-        return update.without_drain(task.node)
+    def without_drain(self, node: Node) -> str:
+        return update.without_drain(node)
 
-    def title(self, batch: Batch) -> str:
-        return f"Roll back the interrupted change of {some(task.name for task in batch)}"
+    def title(self, wave: Wave) -> str:
+        return f"Roll back the interrupted change of {roll_stages.names(wave)}"
 
-    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
-        outcomes = update.conclude(run, {task.name: "its change was interrupted" for task in batch})
+    def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
+        outcomes = update.conclude(run, {member.name: "its change was interrupted" for member in wave})
         return {name: outcome("" if result["result"] == "old serving" else result["error"]) for name, result in outcomes.items()}
 
-    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
-        return Result("Rolled back.", changes={name: "rolled back" for name, result in outcomes.items() if not result["error"]})
+    def report(self, run: Run, wave: Wave) -> Result:
+        return Result("Rolled back.", changes={member.name: "rolled back" for member in wave if not member.update["error"]})
 
 
-def roll(updates: Iterable[NodeTask]) -> Roll:
+def roll(nodes: Iterable[Node]) -> Roll:
     """Return the roll for those of the nodes that are in the middle of a change of which this master has no baseline."""
-    tasks = [
-        NodeTask(task.node, changes.rollback_drains(task.node.machine))
-        for task in updates
-        if task.node.machine and _is_unverified(task.node)
+    members = [
+        NodeProgress(node, "yes" if changes.rollback_drains(node.machine) else "no", is_in_service=False)
+        for node in nodes
+        if node.machine and _is_unverified(node)
     ]
-    return Roll(Rollback(), tasks, is_required=False)
+    return Roll(Rollback(), members, Importance.OPTIONAL)
 
 
 def _is_unverified(node: Node) -> bool:

@@ -1,34 +1,60 @@
 """This module installs kubelets, and updates them to their declared release and files."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.actions import registration
 from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.controllers.steps import known_pins
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
 from k8s_core.master.nodes.wording import by_reason, ignores, some
 from k8s_core.master.pki import material
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, Batch, Members, NodeTask, outcome
+from k8s_core.master.roll import (
+    gate,
+)
+from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, WaveStage
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import pins
 from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
 from k8s_core.model.nodes import displacement, handlers, node_files, node_health
+from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.displacement import Limits
 from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote, Target
 from k8s_core.model.nodes.node_reports import Update
+from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
 from k8s_core.model.runs.call import Call
 from k8s_core.model.runs.request import Workflow
-from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
+from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system import mirror, pillar_cache
+
+
+def drain_if_filled(run: Run, action: Action, wave: Wave) -> Iterable[Step]:
+    """Let the nodes be drained that the pods of earlier waves have filled beyond their new settings."""
+    assert isinstance(action, KubeletUpdate)
+    changes = (action.changes[member.name] for member in wave if member.name in action.changes)
+    allowed = [change for change in changes if ignores(run, "displaced-pods", change.node)]
+    filled = displaced(run, allowed)
+    for member in (member for member in wave if member.name in filled):
+        member.drain = "yes"
+    return ()
+
+
+def admit(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    """Let pods onto the nodes that have registered. One that cannot run a pod has trouble."""
+    assert isinstance(action, KubeletUpdate)
+    new = [member for member in wave if not member.is_in_service]
+    yield from registration.admit([member.node for member in new], action.is_required)
+    for member in (member for member in new if member.name in run.set_aside):
+        member.trouble = Failed(run.set_aside[member.name])
 
 
 @dataclass
@@ -45,9 +71,13 @@ class KubeletUpdate(Action):
     live_texts: Mapping[str, dict[str, str]] = field(default_factory=dict)  # in a test run, the public files of each node
     name = inventory.UPDATE
     can_roll_back = can_revert = True
+    stages: ClassVar[Sequence[WaveStage]] = (drain_if_filled, *roll_stages.CHANGE, admit)
 
-    def tasks(self) -> list[NodeTask]:
-        return [NodeTask(own.node, own.drains, bool(own.node.api) and not own.is_new) for own in self.changes.values()]
+    def members(self) -> list[NodeProgress]:
+        return [
+            NodeProgress(own.node, "yes" if own.drains else "no", is_in_service=bool(own.node.api) and not own.is_new)
+            for own in self.changes.values()
+        ]
 
     def change(self, node: Node) -> str:
         return node.target.digest if node.target else self.name
@@ -55,15 +85,15 @@ class KubeletUpdate(Action):
     def has_rolled_back(self, node: Node) -> bool:
         return bool(node.machine and node.target and node.target.failure(node.machine))
 
-    def troubles(self, run: Run, task: NodeTask) -> Iterator[str]:
-        if (target := task.node.target) and task.node.machine:
+    def troubles(self, run: Run, member: NodeProgress) -> Iterator[str]:
+        if (target := member.node.target) and member.node.machine:
             yield from preflight.troubles(
-                target, task.node.machine, self.servers is None or target.question["server"] in self.servers
+                target, member.node.machine, self.servers is None or target.question["server"] in self.servers
             )
-        yield from pod_network.troubles(task.node)
+        yield from pod_network.troubles(member.node)
 
-    def errors(self, run: Run, task: NodeTask) -> Iterator[str]:
-        node, target, machine = task.node, task.node.target, task.node.machine
+    def errors(self, run: Run, member: NodeProgress) -> Iterator[str]:
+        node, target, machine = member.node, member.node.target, member.node.machine
         if not (target and machine):
             return
         members = [node] if node.api or not machine["foreign"] else run.nodes.of(NodeKind.FOREIGN)
@@ -75,26 +105,25 @@ class KubeletUpdate(Action):
             if row["name"] in machine["downloads"] and (error := mirror.refusal(row)):
                 yield error
 
-    def without_drain(self, task: NodeTask) -> str:
-        return without_drain(task.node)
+    def without_drain(self, node: Node) -> str:
+        return without_drain(node)
 
-    def draining(self, run: Run, members: Members) -> Batch:
-        """Return the nodes to drain. The pods of earlier waves may have filled a node since the preflight."""
-        allowed = [task for task in members.tasks if ignores(run, "displaced-pods", task.node)]
-        filled = displaced(run, [self.changes[task.name] for task in allowed])
-        return [task for task in members.tasks if task.drains or task.name in filled]
+    def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
+        changes = [self.changes[member.name] for member in wave]
+        rows = [_row(change) | {"result": f"would {change.process}", "changes": self._lines(change)} for change in changes]
+        yield Report(self.title(wave), Result("Would change.", Outcome.PLANNED, rows=rows), about="nodes")
 
-    def title(self, batch: Batch) -> str:
-        return f"{'Start' if self.changes[batch[0].name].is_new else 'Update'} the kubelet on {some(task.name for task in batch)}"
+    def title(self, wave: Wave) -> str:
+        return f"Update the kubelet on {roll_stages.names(wave)}"
 
-    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
-        members = [task.node for task in batch]
+    def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
+        members = [member.node for member in wave]
         expected = {
             node.minion: node.target.fingerprints(node.machine) | shares.credentials(run.config["pki"], node.minion)
             for node in members
             if node.target and node.machine
         }
-        trials = [task.node.minion for task in batch if task.is_in_service and self.name in task.node.unverified]
+        trials = [member.node.minion for member in wave if member.has_trial]
         pulls = not all(ignores(run, "node-gate", node) for node in members)
         pillar_cache.forget(run.transport.opts, expected)
         return _outcomes(run, members, remote.node.update(expected, *_terms(run, members), trials=trials, pulls=pulls))
@@ -110,32 +139,20 @@ class KubeletUpdate(Action):
         names = [node.name for node in members if node.machine and (node.machine["unfinished"] or node.machine["stopped"])]
         return conclude(run, dict.fromkeys(names, "")) if names else {}
 
-    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
-        changes = [self.changes[task.name] for task in batch]
-        if run.test:
-            rows = [_row(change) | {"result": f"would {change.process}", "changes": self._lines(change)} for change in changes]
-            return Result("Would change.", Outcome.PLANNED, rows=rows)
-        for change in changes:
-            if error := outcomes[change.name]["error"]:
-                run.stranded[change.name], change.node.notes["digest"] = error, "unknown"
+    def report(self, run: Run, wave: Wave) -> Result:
+        rows = []
+        for member in wave:
+            node, change = member.node, self.changes.get(member.name) or _repetition(member.node)
+            if error := member.update["error"]:
+                run.stranded[node.name], node.notes["digest"] = error, "unknown"
             else:
-                run.stranded.pop(change.name, None)
-                change.node.notes["rollback"] = node_notes.empty()["rollback"]
-                if change.node.machine:
-                    change.node.machine["files"] = change.target.fingerprints(change.node.machine)
-                inventory.confirm(
-                    run, change.node, change.target.question["server"], shares.credentials(run.config["pki"], change.node.id)
-                )
-        rows = [
-            _row(change) | {"result": outcomes[change.name]["result"], "seconds": outcomes[change.name]["seconds"]}
-            for change in changes
-        ]
-        return Result(SEE_WARNING if any(update["error"] for update in outcomes.values()) else "ready", rows=rows)
-
-    def finish(self, run: Run, batch: Batch) -> Iterator[Step]:
-        if not run.test:
-            new = [task.node for task in batch if not task.is_in_service and task.name not in run.stranded]
-            yield from registration.admit(new, self.is_required)
+                run.stranded.pop(node.name, None)
+                node.notes["rollback"] = node_notes.empty()["rollback"]
+                if node.machine:
+                    node.machine["files"] = change.target.fingerprints(node.machine)
+                inventory.confirm(run, node, change.target.question["server"], shares.credentials(run.config["pki"], node.id))
+            rows.append(_row(change) | {"result": member.update["result"], "seconds": member.update["seconds"]})
+        return Result("ready", rows=rows)
 
     def _lines(self, change: KubeletChange) -> dict[str, Any]:
         """Return the differences in release and files that a test run shows for a node."""
@@ -150,7 +167,16 @@ class KubeletUpdate(Action):
 class Installation(KubeletUpdate):
     """Starts a kubelet for the first time. As a separate action, it is not blocked by the failed update of another node."""
 
-    name, starts_nodes = "installation", True
+    name = "installation"
+    stages = (roll_stages.apply_change, roll_stages.keep_change, admit)
+
+    def errors(self, run: Run, member: NodeProgress) -> Iterator[str]:
+        yield from super().errors(run, member)
+        if self.is_required and (error := gate.test_pod_error(run)):
+            yield error
+
+    def title(self, wave: Wave) -> str:
+        return f"Start the kubelet on {roll_stages.names(wave)}"
 
 
 def without_drain(node: Node) -> str:
@@ -191,6 +217,12 @@ def _was_ready(node: Node) -> bool:
     if not node.trial or KubeletUpdate.name not in node.unverified:
         return False
     return node_health.READY in node.trial["baseline"]["checks"] and (len(node.unverified) == 1 or node.is_ready)
+
+
+def _repetition(node: Node) -> KubeletChange:
+    """Return the change of a node that an earlier run has updated, and that this one rolls back or updates again."""
+    assert node.target
+    return KubeletChange(node, node.target, ["second attempt"], node.target.release)
 
 
 def _row(change: KubeletChange) -> dict[str, Any]:
@@ -244,7 +276,7 @@ def rolled_back(run: Run) -> dict[str, RollbackNote]:
         if node.target and change and change == node.target.digest and not node.target.is_reached(node.machine):
             result[node.name] = node.notes["rollback"]
         elif node.target and node.machine and (error := node.target.failure(node.machine)):
-            result[node.name] = RollbackNote(change=node.target.digest, error=error, has_killed=False)
+            result[node.name] = node_notes.empty()["rollback"] | {"change": node.target.digest, "error": error}
     return result
 
 

@@ -11,10 +11,14 @@ from k8s_core.master.nodes import aside, changes, inventory, jobs, pinning, pod_
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
-from k8s_core.master.roll.action import NodeTask
-from k8s_core.master.roll.roll import Errors, Roll
+from k8s_core.master.roll import (
+    preflight,
+    starting,
+)
+from k8s_core.master.roll.state import Errors, Importance, Roll
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
+from k8s_core.model.nodes.progress import NodeProgress
 from k8s_core.model.runs.result import Outcome, Result
 
 
@@ -32,18 +36,18 @@ class NodeWork:
     survey: Inventory  # on which all this is based
 
     @property
-    def tasks(self) -> list[NodeTask]:
-        """Return the tasks that start or restart a kubelet."""
+    def members(self) -> list[NodeProgress]:
+        """Return the nodes whose kubelets are started or restarted."""
         troubled = {name for name, _ in self.troubles}
-        return [task for task in (*self.updates.tasks, *self.installation.tasks) if task.name not in troubled]
+        return [member for member in (*self.updates.members, *self.installation.members) if member.name not in troubled]
 
     @property
     def changing(self) -> set[str]:
-        return {task.name for task in self.tasks}
+        return {member.name for member in self.members}
 
     @property
     def registering(self) -> set[str]:
-        return {task.name for task in self.tasks if not task.is_in_service}
+        return {member.name for member in self.members if not member.is_in_service}
 
     def to_admit(self, is_changing: bool) -> list[Node]:
         """Return the nodes that an earlier run has left with the startup taint, and that are or are not about to be changed."""
@@ -69,14 +73,14 @@ def plan(run: Run, is_early: bool = False) -> NodeWork:
     if run.test and not is_early:
         restarting = [change.node for change in restarts.changes.values()]
         restarts.live_texts = jobs.read(run, restarting, jobs.QUESTION_S, remote.node.texts(), dict[str, str]).results
-    installation = installation_roll(run, update.Installation({change.name: change for change in due if change.is_new}, servers))
-    updates, changing = Roll(restarts, restarts.tasks()), {change.name for change in due}
+    installation = installation_roll(update.Installation({change.name: change for change in due if change.is_new}, servers))
+    updates, changing = Roll(restarts, restarts.members()), {change.name for change in due}
     others = Roll(
-        restarts, [NodeTask(node, is_in_service=False) for node in members if lacks(node) and node.name not in changing]
+        restarts, [NodeProgress(node, is_in_service=False) for node in members if lacks(node) and node.name not in changing]
     )
-    rolls = (installation, updates, marks, others, removal.roll(run, removal.confirmed(run), must_finish=False))
-    errors = [error for own in rolls for error in own.screen(run).errors]
-    troubles = [trouble for own in rolls for trouble in own.screen(run).troubles]
+    rolls = (installation, updates, marks, others, removal.roll(run, removal.confirmed(run), Importance.REQUIRED))
+    errors = [error for own in rolls for error in preflight.screen(run, own).errors]
+    troubles = [trouble for own in rolls for trouble in preflight.screen(run, own).troubles]
     refused = {name for name, _ in (*errors, *troubles)}
     machines = [node for node in members if node.name not in refused]
     uninitialized = [node for node in machines if node.is_uninitialized]
@@ -91,7 +95,7 @@ def unreached(run: Run, work: NodeWork) -> dict[str, str]:
         if node.target and node.error and not node.is_skipped:
             declared = {node_reports.generation(node_reports.fingerprints(node.target.texts, own)) for own in (True, False)}
             digest = node.notes["digest"]
-            is_outdated = digest not in declared if digest else node.has_files and work.updates.tasks
+            is_outdated = digest not in declared if digest else node.has_files and work.updates.members
             if is_outdated:
                 result[node.name] = node.error
     return result
@@ -129,15 +133,14 @@ def _was_down(node: Node) -> bool:
     return node.is_down and not node.notes["rollback"]["change"]
 
 
-def installation_roll(run: Run, action: KubeletUpdate) -> Roll:
-    """
-    Return the roll that starts new kubelets.
+def installation_roll(action: KubeletUpdate) -> Roll:
+    return Roll(action, action.members(), Importance.REQUIRED if action.is_required else Importance.OPTIONAL)
 
-    New nodes have no pods to lose, so the waves are large. The first node still starts alone, unless the cluster has no pod
-    network with which to test it.
-    """
-    is_first = not run.nodes.listing_error and not any(node.is_ready for node in run.nodes)
-    return Roll(action, action.tasks(), action.is_required, at_once=is_first)
+
+def install(run: Run, roll: Roll) -> Iterator[Step]:
+    """Yield the steps that start new kubelets. A canary needs a pod network with which to test it."""
+    has_network = bool(run.nodes.listing_error) or any(node.is_ready for node in run.nodes)
+    return starting.steps(run, roll, has_canaries=has_network)
 
 
 def lacks(node: Node) -> list[str]:

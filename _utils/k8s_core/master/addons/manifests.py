@@ -17,7 +17,7 @@ from k8s_core.master.engine.step import LateFailure, Report, Run, Step, phase, r
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import override, some
-from k8s_core.master.roll import drain
+from k8s_core.master.roll import polling
 from k8s_core.model.config.grammar.object_values import TIMEOUT_S
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
@@ -171,7 +171,7 @@ class AwaitNetwork(Step):
     part, changes_machines = "nodes", True
 
     def execute(self, run: Run) -> Result:
-        for _ in run.deadline(self.timeout_s).attempts(drain.POLL_S):
+        for _ in run.deadline(self.timeout_s).attempts(polling.POLL_S):
             objects = jobs.listed(run, [node.name for node in self.members])
             for node in self.members:
                 node.api = objects.get(node.name)
@@ -191,7 +191,7 @@ class AwaitDaemons(Step):
 
     def execute(self, run: Run) -> Result:
         deadline, fewest = run.deadline(self.timeout_s), math.inf
-        for _ in deadline.attempts(drain.POLL_S):
+        for _ in deadline.attempts(polling.POLL_S):
             states = jobs.ask(run, remote.api.daemon_sets([*self.before]))
             worse = [name for name, state in states.items() if state["unavailable"] > self.before[name]]
             if not (outdated := sum(state["outdated"] for state in states.values())) and not worse:

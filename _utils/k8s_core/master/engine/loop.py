@@ -2,7 +2,6 @@
 
 import collections
 import contextlib
-import itertools
 import os
 import signal
 import threading
@@ -131,25 +130,29 @@ def execute(workflow: Phases, run: Run, observer: Observer) -> Outcome:
         outcome = _execute_queue(queue, run, observer)
         run.is_complete = outcome is Outcome.OK
         not_started = [] if run.is_complete else _remaining(queue, run)
-        for step in _pull(collections.deque(run.fallback if outcome is Outcome.FAILED else ()), run, observer):
-            if run.stop_requested():
-                break
-            _execute_step(step, run, observer)
+        _execute_remedies(run.fallback if outcome is Outcome.FAILED else (), run, observer)
         if not _report_late_failures(run, observer) and run.is_complete:
             outcome = Outcome.FAILED
     except BaseException:  # the observer has failed, so recover and undo without reporting to it
         if run.outage:
             run.outage.attempt(run)
-        while run.undo:
-            run.undo.pop().attempt(run)
+        for step in _undo_steps(run):
+            step.attempt(run)
         raise
     if run.outage and not run.is_complete:
         _execute_step(run.outage, run, observer)
     run.outage = None
-    while run.undo and outcome is not Outcome.OK:
-        _execute_step(run.undo.pop(), run, observer)
+    for step in () if outcome is Outcome.OK else _undo_steps(run):
+        _execute_step(step, run, observer)
     observer.skipped(not_started)
     return outcome
+
+
+def _undo_steps(run: Run) -> Iterator[Step]:
+    """Take the entries out of ``run.undo``, the latest first, and yield their steps."""
+    while run.undo:
+        entry = run.undo.pop()
+        yield from [entry] if isinstance(entry, Step) else entry.steps(run)
 
 
 def _report_late_failures(run: Run, observer: Observer) -> bool:
@@ -159,14 +162,24 @@ def _report_late_failures(run: Run, observer: Observer) -> bool:
     return all(result.passed for result in results)
 
 
+def _execute_remedies(phases: Phases, run: Run, observer: Observer) -> None:
+    """Execute what follows a failure, until a request to stop."""
+    upcoming = run.upcoming
+    for step in _pull(collections.deque(phases), run, observer):
+        if run.stop_requested():
+            break
+        _execute_step(step, run, observer)
+        upcoming = [title for title in upcoming if title != step.title]
+    run.upcoming = upcoming
+
+
 def _execute_queue(queue: Queue, run: Run, observer: Observer) -> Outcome:
     for step in _pull(queue, run, observer):
         if run.stop_requested():
             run.upcoming = [*_titles([step], run), *run.upcoming]
             return Outcome.STOPPED
         if not (result := _execute_step(step, run, observer)).passed:
-            for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
-                _execute_step(remedy, run, observer)
+            _execute_remedies(step.on_failure, run, observer)
             return result.outcome
         # Only a phase that may be the end of the run is resumed after a request to stop, to find out whether it is.
         if run.stop_requested() and _remaining(queue, run):

@@ -66,10 +66,11 @@ class Run:
     rolls: list[RollRecord] = field(default_factory=list)
     waves: list[WaveRecord] = field(default_factory=list)
     health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report
-    undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
+    undo: list["Step | Phase"] = field(default_factory=list)  # executed if the run does not succeed
     fallback: "Phases" = ()  # tried before ``undo`` if the run fails
     late_failures: list["Phase"] = field(default_factory=list)  # see ``fail_later``
     is_complete: bool = False  # the workflow has reached its end, so only late failures can still fail the run
+    defers_stop: bool = False  # nodes have a change that has yet to be kept or rolled back
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_machines: bool = False  # a step that may change a machine has begun
@@ -112,8 +113,8 @@ class Run:
         return steps
 
     def stop_requested(self) -> bool:
-        """Tell whether the run should stop now. A request to stop is deferred while the run has all API servers stopped."""
-        return self.interrupted() and not self.outage
+        """Tell whether the run should stop now. A request to stop waits for the end of an outage, or of a node's gate."""
+        return self.interrupted() and not (self.outage or self.defers_stop)
 
     def stop_if_requested(self) -> None:
         if self.stop_requested():
@@ -147,7 +148,7 @@ class Step:
     """Represents one action of a workflow. In a dry run, a step changes nothing and reports what it would change."""
 
     title: str  # what it does, in the imperative
-    on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
+    on_failure: "Phases" = field(default=(), kw_only=True)  # executed before the run ends
     about: str = field(default="", kw_only=True)  # replaces ``part`` in the heading, for a step that serves several parts
     part: ClassVar[str] = ""  # what a failure is about, for its heading
     activity: ClassVar[str] = "respond"  # completes "waiting for MINION to"

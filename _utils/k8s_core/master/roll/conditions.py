@@ -18,22 +18,22 @@ from k8s_core.system.waiting import Deadline
 POLL_S, REPEAT_S = 5, 60  # how often the objects are read, and how often the wait is explained
 
 
-def steps(run: Run, on_failure: tuple[Step, ...] = ()) -> Iterator[Step]:
-    """Yield the step that waits for ``worker:between_waves``, if this run has to wait for any."""
+def steps(run: Run, have_held: bool = False) -> Iterator[Step]:
+    """Yield the step that waits for ``worker:between_waves``, if there are any. ``have_held`` says that they did a while ago."""
     declared = run.config["worker"]["between_waves"]
-    if declared and not run.request.is_preview and "between-waves" not in run.config["rollout"]["ignore"]:
-        yield AwaitConditions(f"Wait for {wording.some(declared)} before the wave", on_failure=on_failure)
+    if declared and "between-waves" not in run.config["rollout"]["ignore"]:
+        yield AwaitConditions(f"Wait for {wording.some(declared)} before the wave", have_held)
 
 
 class ConditionWatch:
     """Follows one condition through one wait."""
 
-    def __init__(self, name: str, condition: WaveCondition) -> None:
+    def __init__(self, name: str, condition: WaveCondition, has_held: bool = False) -> None:
         self.name, self.condition = name, condition
         self.timeout_s, self.stable_s = condition.get("timeout_s", TIMEOUT_S), condition.get("stable_s", STABLE_S)
         self.limit = Deadline(self.timeout_s)
         self._reasons: list[str] = []  # from the last time that it did not hold
-        self._stable: Deadline | None = None  # while it holds: when it will have held for long enough
+        self._stable = Deadline(0) if has_held else None  # while it holds: when it will have held for long enough
 
     def poll(self, run: Run) -> bool:
         """Read the objects again, and tell whether the condition has held for long enough."""
@@ -70,10 +70,11 @@ class ConditionWatch:
 class AwaitConditions(Step):
     """Waits until all conditions hold at the same time, and each has held for its ``stable_s``."""
 
+    have_held: bool = False  # a condition that still holds then needs no ``stable_s`` again
     part = "conditions between waves"
 
     def execute(self, run: Run) -> Result:
-        watches = [ConditionWatch(name, condition) for name, condition in run.config["worker"]["between_waves"].items()]
+        watches = [ConditionWatch(name, own, self.have_held) for name, own in run.config["worker"]["between_waves"].items()]
         # Conditions that take turns to fail restart their own limits, so the longest limit also ends the whole wait.
         deadline, is_due = run.deadline(max(watch.timeout_s for watch in watches)), waiting.every(REPEAT_S)
         for attempt in deadline.attempts(POLL_S):

@@ -73,7 +73,6 @@ def wait(
     run: Run,
     subjects: Sequence[OnTrial],
     timeout_s: float,
-    may_stop: bool = True,
     is_blocked: Callable[[str], bool] = lambda name: False,
 ) -> dict[str, GateVerdict]:
     """
@@ -97,8 +96,7 @@ def wait(
             traffic_deadline.restart()
         if not pending or traffic_deadline.is_over():
             break
-        if may_stop:
-            run.stop_if_requested()
+        run.stop_if_requested()
         if is_due():
             run.say(f"Waiting for {pending[0].name}: {verdicts[pending[0].name].obstacle}")
     return {subject.name: _conclude(run, subject, verdicts[subject.name]) for subject in subjects}
@@ -176,14 +174,7 @@ def watch(run: Run, subjects: Sequence[OnTrial], verdicts: dict[str, GateVerdict
         names = some(subject.name for subject in passed)
         run.say(f"Watching the pods of {names} for {seconds:.0f} s, until their probes have run.")
         waiting.pause(seconds)
-        verdicts |= wait(run, passed, timeout_s, may_stop=False)
-
-
-def forget_killed(turns: Mapping[str, OnTrial], verdicts: Mapping[str, GateVerdict]) -> None:
-    """Take the pods that can never return out of the baselines, once their loss has been acted on."""
-    for name, verdict in verdicts.items():
-        for key in verdict.killed:
-            turns[name].trial["baseline"]["pods"].pop(key, None)
+        verdicts |= wait(run, passed, timeout_s)
 
 
 def vitals(run: Run, members: Sequence[Node], sends: bool = False) -> dict[str, Vitals]:

@@ -1,5 +1,6 @@
 """This module tells the operator what a roll is going to do, and how far it is."""
 
+import bisect
 import contextlib
 import itertools
 import statistics
@@ -10,8 +11,10 @@ from dataclasses import dataclass
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.report.summary import count
+from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.sections import Override
 from k8s_core.model.nodes.blockers import Blocker, BlockerKind
+from k8s_core.model.nodes.progress import NodeState, Wave
 from k8s_core.model.nodes.waves import Forecast
 from k8s_core.model.runs.record import WaveRecord
 from k8s_core.model.runs.result import Outcome, Result
@@ -58,53 +61,80 @@ def describe(action: str, forecast: Forecast) -> list[str]:
     return lines
 
 
-def fields(run: Run, action: str, forecast: Forecast) -> dict[str, object]:
+def fields(run: Run, action: str, waves: list[list[str]], blockers: list[Blocker]) -> dict[str, object]:
     """Add a roll to the run, and return the fields of the record that tell of it. They keep up with the run."""
-    run.rolls.append({"action": action, "waves": forecast["waves"], "blockers": forecast["blockers"]})
+    run.rolls.append({"action": action, "waves": waves, "blockers": blockers})
     return {"rolls": run.rolls, "waves": run.waves, "set_aside": run.set_aside}
+
+
+def announce(roll: Roll, forecast: Forecast) -> Step:
+    """Return the step that records and prints the waves and the blockers of a roll."""
+    roll.planned = forecast["waves"]
+    return AnnounceWaves(
+        f"Plan the waves of the {roll.action.name}", roll, forecast["blockers"], describe(roll.action.name, forecast)
+    )
+
+
+def record(roll: Roll, waves: Sequence[Wave]) -> Step:
+    """Return the step that only records the waves of a roll, because its nodes run no pods."""
+    roll.planned = [[member.name for member in wave] for wave in waves]
+    return AnnounceWaves(f"Plan the waves of the {roll.action.name}", roll, [], [])
 
 
 @dataclass(frozen=True)
 class AnnounceWaves(Step):
-    """Records a roll's waves and blockers before its first wave, and prints them."""
+    """Records a roll's waves and blockers before its first wave, and prints ``lines`` about them."""
 
-    action: str
-    forecast: Forecast
-    is_notable: bool  # False: its nodes run no pods, so there is nothing to print
+    roll: Roll
+    blockers: list[Blocker]
+    lines: Sequence[str]
     part = "nodes"
 
     def execute(self, run: Run) -> Result:
-        (first, *blockers), record = describe(self.action, self.forecast), fields(run, self.action, self.forecast)
-        if self.is_notable and run.test:
-            changes = {self.action: "waves"} if self.forecast["waves"] else {}
+        action, waves = self.roll.action.name, self.roll.planned or []
+        stored, (first, *others) = fields(run, action, waves, self.blockers), self.lines or ["Planned."]
+        if run.test and self.lines:
+            warnings = ["\n".join(others)] if others else []
             return Result(
-                first, run.changed if changes else Outcome.OK, changes, ["\n".join(blockers)] if blockers else [], fields=record
+                first, run.changed if waves else Outcome.OK, {action: "waves"} if waves else {}, warnings, fields=stored
             )
-        for line in (first, *blockers) if self.is_notable else ():
+        for line in self.lines:
             run.say(line)
-        return Result(first, fields=record)
+        return Result(first, fields=stored)
 
 
 @contextlib.contextmanager
-def of_wave(run: Run, action: str, earlier: list[WaveRecord], forecast: Forecast) -> Iterator[None]:
+def of_wave(run: Run, roll: Roll, names: list[str]) -> Iterator[None]:
     """Say which wave begins and how long the rest may take, and record the wave."""
-    names, left, number = forecast["waves"][0], len(forecast["waves"]), len(earlier) + 1
-    seconds = statistics.median(wave["seconds"] for wave in earlier[-RECENT_WAVES:]) * left if earlier else 0
-    is_larger = all(len(wave["nodes"]) < len(names) for wave in earlier)
-    if earlier or left > 1:
-        title = f"{action[0].upper()}{action[1:]}, wave {number} of {len(earlier) + left}"
-        run.say(f"{title}: {some(names)}.{_estimate(seconds, is_larger)}")
-    record = WaveRecord(action=action, number=number, nodes=names, began=time.time(), seconds=0, result="unfinished")
-    earlier.append(record)
-    run.waves.append(record)
+    action, number, left, recent = (
+        roll.action.name,
+        len(roll.waves) + 1,
+        _waves_left(roll, len(names)),
+        roll.waves[-RECENT_WAVES:],
+    )
+    seconds = statistics.median(wave["seconds"] for wave in recent) * left if recent else 0
+    if recent or left > 1:
+        title = f"{action[0].upper()}{action[1:]}, wave {number} of {number - 1 + left}"
+        run.say(f"{title}: {some(names)}.{_estimate(seconds, all(len(wave['nodes']) < len(names) for wave in recent))}")
+    entry = WaveRecord(action=action, number=number, nodes=names, began=time.time(), seconds=0, result="unfinished")
+    roll.waves.append(entry)
+    run.waves.append(entry)
     begun = len(run.results)
     try:
         yield
-        record["result"] = "passed"
+        entry["result"] = "passed"
     finally:
-        record["seconds"] = round(time.time() - record["began"], 1)
+        entry["seconds"] = round(time.time() - entry["began"], 1)
         if any(result.outcome is Outcome.FAILED for result in run.results[begun:]):
-            record["result"] = "failed"
+            entry["result"] = "failed"
+
+
+def _waves_left(roll: Roll, size: int) -> int:
+    """Return how many of the announced waves it takes for the waiting nodes, with the present wave of this size."""
+    planned = {name for wave in roll.planned or () for name in wave}
+    later = sum(member.name in planned for member in roll.having(NodeState.WAITING)) - size
+    sizes = itertools.accumulate(len(wave) for wave in reversed(roll.planned or ()))
+    return 1 + bisect.bisect_left([0, *sizes], later)
 
 
 def _estimate(seconds: float, is_larger: bool) -> str:

@@ -1,103 +1,86 @@
-"""This module returns nodes to service: those of a wave, and those whose trials an earlier run has left open."""
+"""This module runs the gate on the nodes whose trials an earlier run has left open, and returns those that pass to service."""
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Bookkeeping, Report, Run, Step
+from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.nodes.wording import by_reason, override, some
-from k8s_core.master.roll import drain, gate, judgement
+from k8s_core.master.roll import cordons, gate, stages, stopping, trials
 from k8s_core.master.roll.action import Action
-from k8s_core.master.roll.course import Course
-from k8s_core.master.roll.settling import AwaitWorkloads
-from k8s_core.master.roll.trials import Turn
+from k8s_core.master.roll.stages import CheckNode, WaveStep
 from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeState, RollbackState, Wave
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.model.util import grouping
 
 
+@dataclass
+class EarlierChange(Action):
+    """Stands for whatever a node has got from an earlier run, which this one cannot roll back."""
+
+    limit_s: float
+    name = "earlier change"
+
+    def timeout_s(self, run: Run, wave: Wave) -> float:
+        return self.limit_s
+
+
 def steps(
-    run: Run, members: Iterable[Node], timeout_s: float, is_required: bool = True, course: Course | None = None
-) -> Iterator[Step]:
-    """
-    Yield the steps that run the gate again on the nodes that have an open trial, and respond.
-
-    The roll whose ``course`` is given looks back at those that pass.
-    """
-    turns = [Turn.stored(node) for node in members if node.trial and node.api and node.minion and not node.error]
-    for action, own in grouping.by_key((turn.action, turn) for turn in turns).items():
-        names = some(turn.name for turn in own)
-        title = f"Check that {names} works as before its {action}"
+    run: Run, nodes: Iterable[Node], timeout_s: float, is_required: bool = True, looks_back: bool = False
+) -> Generator[Step, None, list[NodeProgress]]:
+    """Yield the steps for those of the nodes that have an open trial and respond, and return the ones that pass."""
+    members = [
+        NodeProgress.of_earlier_run(node, node.trial, NodeState.ACTIVE)
+        for node in nodes
+        if node.trial and node.api and node.minion and not node.error
+    ]
+    action = EarlierChange(timeout_s)
+    for changes, wave in grouping.by_key((_changes(member), member) for member in members).items():
+        names = stages.names(wave)
+        title = f"Check that {names} works as before its {changes}"
         if run.test:
-            result = Result(f"{names} would be checked after its {action}.", Outcome.PLANNED, {names: "checked"})
+            result = Result(f"{names} would be checked after its {changes}.", Outcome.PLANNED, {names: "checked"})
             yield Report(title, result, about="nodes")
-        else:
-            yield Recheck(title, own, timeout_s, is_required)
-            passed = [turn for turn in own if not turn.trial["error"]]
-            # A node that is still due gets a new trial in its wave.
-            watched = [turn for turn in passed if course and action == course.action.name and turn.name not in course.tasks]
-            yield from release(run, passed, is_required=is_required, watched=watched)
-            if course and watched:
-                course.passed.append(watched)
+            continue
+        yield CheckNode(title, action, wave)
+        yield from stages.check_daemon_sets(run, action, [member for member in wave if not member.failure])
+        yield EndTrial(f"Finish the {changes} of {names}", action, wave, is_required, looks_back)
+        yield from cordons.lift(member.node for member in wave)
+    return [member for member in members if member.state is NodeState.DONE]
 
 
-def briefly(run: Run, members: Iterable[Node], but: str) -> Iterator[Step]:
+def briefly(run: Run, nodes: Iterable[Node], but: str) -> Iterator[Step]:
     """Yield the steps that close the trials of nodes that work again. The action ``but`` sees to its own nodes."""
     timeout_s = min(gate.TEST_POD_S, run.config["worker"]["ready_timeout_s"])
-    return steps(run, [node for node in members if but not in node.unverified], timeout_s, is_required=False)
+    yield from steps(run, [node for node in nodes if but not in node.unverified], timeout_s, is_required=False)
 
 
-def release(
-    run: Run,
-    turns: Sequence[Turn],
-    drained: Collection[str] = (),
-    is_required: bool = True,
-    watched: Collection[Turn] = (),
-    on_failure: tuple[Step, ...] = (),
-) -> Iterator[Step]:
-    """
-    Yield the steps that uncordon nodes, wait for their drained workloads, and end their trials.
-
-    The roll still looks back at the nodes in ``watched``. ``drained`` has the nodes whose drain has begun in this wave.
-    """
-
-    def close(run: Run) -> None:
-        for turn in (turn for turn in turns if not turn.trial["error"]):
-            turn.close(run, turn in watched)
-
-    if names := [turn.name for turn in turns if (turn.node.cordon == "formula" or turn.name in drained) and turn.may_take_pods]:
-        yield drain.uncordon(names)
-    if emptied := [turn for turn in turns if turn.trial["is_drained"] or (turn.name in drained and not turn.is_open)]:
-        title = f"Wait for the workloads of {some(turn.name for turn in emptied)}"
-        yield AwaitWorkloads(title, emptied, is_required, on_failure=on_failure)
-    if turns:
-        yield Bookkeeping("Record the end of the trial", close, about="nodes")
+def _changes(member: NodeProgress) -> str:
+    return " and its ".join(member.trial["changes"])
 
 
 @dataclass(frozen=True)
-class Recheck(Step):
-    """
-    Runs the gate again on nodes that have not passed it.
+class EndTrial(WaveStep):
+    """Tells the nodes that have passed to keep their changes. Otherwise a later run would roll them back under their pods."""
 
-    A node that passes is told to keep its change. Otherwise a later run would roll it back, when the node has its pods again.
-    """
-
-    turns: Sequence[Turn]
-    timeout_s: float
-    is_required: bool
-    part, activity, changes_machines = "nodes", "pass the gate", True
+    is_required: bool  # False: a node that has failed causes only a warning
+    looks_back: bool
 
     def execute(self, run: Run) -> Result:
-        turns, verdicts = {turn.name: turn for turn in self.turns}, gate.wait(run, self.turns, self.timeout_s)
-        gate.forget_killed(turns, verdicts)
-        reasons = {name: verdict.error for name, verdict in verdicts.items()}
-        for action in (Action.by_name.get(name, Action) for name in self.turns[0].trial["changes"]):
-            outcomes = action.keep(run, [turns[name].node for name, reason in reasons.items() if not reason])
-            reasons |= {name: update["error"] for name, update in outcomes.items()}
-        for name, reason in reasons.items():
-            turns[name].record(run, reason)
-        if not (errors := {name: f"since its {turns[name].action}, {reason}." for name, reason in reasons.items() if reason}):
-            return Result("It works as before.", changes=dict.fromkeys(verdicts, "checked"))
+        changes = _changes(self.wave[0])
+        for action in [Action.by_name.get(name, Action) for name in self.wave[0].trial["changes"]]:
+            updates = action.keep(run, [member.node for member in self.wave if not member.failure])
+            for member in (member for member in self.wave if member.name in updates and updates[member.name]["error"]):
+                failure = Failure(updates[member.name]["error"], Moment.GATE, RollbackState.IMPOSSIBLE, is_reported_by_node=True)
+                stages.fail(run, member, failure)
+        for member in (member for member in self.wave if not member.failure):
+            member.state = NodeState.DONE
+            trials.close(run, member, self.looks_back)
+        errors = {member.name: f"since its {changes}, {member.failure.reason}." for member in self.wave if member.failure}
+        if not errors:
+            return Result("It works as before.", changes={member.name: "checked" for member in self.wave})
         if self.is_required:
-            return Result(judgement.halt(run, errors, verdicts, errors), Outcome.FAILED)
+            advice = stopping.advise(run, [member for member in self.wave if member.failure])
+            return Result("\n".join([*by_reason(errors), advice]), Outcome.FAILED, concerns=some(errors))
         text = "\n".join([*by_reason(errors), f"Fix that, and run this again. {override(run, 'node-gate', errors)}"])
         return Result(SEE_WARNING, warnings=[text], pending=f"has not brought {some(errors)} back")

@@ -1,102 +1,83 @@
-"""This module moves the stored trial of a node through its stages."""
+"""
+This module moves the stored trial of a node through its stages.
+
+The gate judges a node by the trial in its record. That is the stored one, unless the node still fails the trial of another
+action. This action must not be blamed for that, so the stored trial then only lists it.
+"""
 
 import time
-from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import inventory
+from k8s_core.master.nodes.wording import ignores
+from k8s_core.master.roll.action import Action
 from k8s_core.model.nodes import node_gate, trial
-from k8s_core.model.nodes.inventory import Node
-from k8s_core.model.nodes.node_gate import Baseline, Observation
+from k8s_core.model.nodes.node_gate import Observation
+from k8s_core.model.nodes.node_health import CHECKS, Impact
+from k8s_core.model.nodes.progress import NodeProgress
 from k8s_core.model.nodes.trial import Trial
 from k8s_core.model.runs import operation
 
 
-@dataclass(eq=False)
-class Turn:
-    """
-    Follows one node through one action.
+def observe(run: Run, action: Action, member: NodeProgress, observation: Observation) -> None:
+    """Store a node's baseline. What an earlier attempt has broken does not count as broken before."""
+    node, baseline, changes = member.node, node_gate.baseline(observation), {action.name: action.change(member.node)}
+    earlier, member.trial = node.notes["trial"], trial.new(changes, baseline, time.time())
+    member.trial["excused"] = [key for key in observation["pods"] if key not in baseline["pods"]]
+    if node.trial and action.name not in node.unverified:
+        return
+    if node.trial:
+        is_same = node.unverified[action.name] == changes[action.name]
+        member.trial = node.trial | {"baseline": node_gate.merged(node.trial["baseline"], baseline, is_same), "error": ""}
+        member.trial |= {"changes": node.unverified | changes, "observed": time.time()}
+    elif earlier and earlier["stage"] == "observed" and operation.is_fresh(earlier["observed"], time.time()):
+        member.trial["baseline"] = node_gate.merged(earlier["baseline"], baseline, False)  # it may have been drained since
+    node.notes["trial"] = member.trial
+    inventory.save(run, node)
 
-    The gate judges the node by ``trial``. That is the stored trial, unless the node still fails the trial of another action: this
-    action must not be blamed for that, and the stored trial then only lists it.
-    """
 
-    node: Node
-    action: str
-    trial: Trial
+def begin(run: Run, member: NodeProgress) -> None:
+    """Record that the node is changed now, so that a later run checks it if this run ends early."""
+    if not member.has_trial:
+        return
+    is_drained = member.is_drained and not ignores(run, "drain", member.node)
+    member.trial |= {"stage": "open", "is_drained": member.trial["is_drained"] or is_drained}
+    member.trial["needs_drain"] |= member.is_drained
+    _stored(member)["changes"] |= member.trial["changes"]
+    record(run, member, "", is_held=is_drained)
 
-    @classmethod
-    def observed(cls, run: Run, node: Node, action: str, change: str, observation: Observation, baseline: Baseline) -> "Turn":
-        """Store a node's baseline. What an earlier attempt has broken does not count as broken before."""
-        earlier, present = node.notes["trial"], trial.new(action, change, baseline, time.time())
-        present["excused"] = [key for key in observation["pods"] if key not in baseline["pods"]]
-        if node.trial and action not in node.unverified:
-            return cls(node, action, present)
-        if node.trial:
-            is_same = node.unverified[action] == change
-            present = node.trial | {"baseline": node_gate.merged(node.trial["baseline"], baseline, is_same), "error": ""}
-            present |= {"changes": node.unverified | {action: change}, "observed": time.time()}
-        elif earlier and earlier["stage"] == "observed" and operation.is_fresh(earlier["observed"], time.time()):
-            present["baseline"] = node_gate.merged(earlier["baseline"], baseline, False)  # it may have been drained since
-        node.notes["trial"] = present
-        inventory.save(run, node)
-        return cls(node, action, present)
 
-    @classmethod
-    def stored(cls, node: Node) -> "Turn":
-        """Return the turn that an earlier run has left."""
-        assert node.notes["trial"]
-        return cls(node, " and its ".join(node.notes["trial"]["changes"]), node.notes["trial"])
+def record(run: Run, member: NodeProgress, error: str, is_held: bool = False) -> None:
+    """Record why the node has not passed, and whether it has to stay cordoned until it does."""
+    member.trial["error"], stored = error, _stored(member)
+    stored["error"] = error or stored["error"]
+    stored["is_held"] |= is_held
+    inventory.save(run, member.node)
 
-    @property
-    def name(self) -> str:
-        return self.node.name
 
-    @property
-    def is_open(self) -> bool:
-        return self.trial["stage"] == "open"
+def close(run: Run, member: NodeProgress, looks_back: bool = False) -> None:
+    """End the trial of a node that works as before. With ``looks_back``, keep what the roll needs to look back at it."""
+    node, stored, baseline = member.node, _stored(member), member.trial["baseline"]
+    if stored is member.trial:
+        node.notes["trial"] = stored if looks_back else None
+    else:
+        stored["changes"] = {name: change for name, change in stored["changes"].items() if name not in member.trial["changes"]}
+        lost = {*stored["baseline"]["checks"]} - {*baseline["checks"]}
+        stored["is_held"] &= any(CHECKS[check].impact >= Impact.UNFIT for check in lost)
+    if looks_back and node.api:
+        pods = {key: pod for key, pod in baseline["pods"].items() if pod["stays"] or not member.trial["is_drained"]}
+        baseline = baseline | {"boot_id": node.api["boot_id"], "pods": pods, "workloads": {}}
+    member.trial |= {"stage": "passed", "baseline": baseline, "is_held": False, "is_drained": False, "error": ""}
+    member.trial["observed"] = time.time()
+    inventory.save(run, node)
 
-    @property
-    def may_take_pods(self) -> bool:
-        """Tell whether nothing but this action keeps the node cordoned."""
-        return self._stored is self.trial or {*self._stored["cordons"]} <= {self.action}
 
-    @property
-    def _stored(self) -> Trial:
-        return self.node.notes["trial"] or self.trial
+def forget(run: Run, member: NodeProgress) -> None:
+    """Delete the trial of a node that has passed, or that was not changed."""
+    if member.node.notes["trial"] is member.trial and member.trial["stage"] != "open":
+        member.node.notes["trial"] = None
+        inventory.save(run, member.node)
 
-    def begin(self, run: Run, is_drained: bool = False, needs_drain: bool = False) -> None:
-        """Record that the action now changes the node, so that a later run checks the node if this run ends early."""
-        self.trial |= {"stage": "open", "is_drained": self.trial["is_drained"] or is_drained}
-        self.trial["needs_drain"] |= needs_drain or is_drained
-        self._stored["changes"] |= self.trial["changes"]
-        self.record(run, "", keeps_cordon=is_drained)
 
-    def record(self, run: Run, error: str, keeps_cordon: bool = False) -> None:
-        """Record why the node has not passed. An empty error clears an earlier one."""
-        self.trial["error"], stored = error, self._stored
-        stored["error"] = error or stored["error"]
-        if keeps_cordon and self.action not in stored["cordons"]:
-            stored["cordons"].append(self.action)
-        inventory.save(run, self.node)
-
-    def close(self, run: Run, is_watched: bool = False) -> None:
-        """End the trial. With ``is_watched``, keep what the roll needs to look back at the node."""
-        stored, baseline = self._stored, self.trial["baseline"]
-        if is_watched and self.node.api:
-            pods = {key: pod for key, pod in baseline["pods"].items() if pod["stays"] or not self.trial["is_drained"]}
-            baseline = baseline | {"boot_id": self.node.api["boot_id"], "pods": pods, "workloads": {}}
-        if stored is self.trial:
-            self.node.notes["trial"] = self.trial if is_watched else None
-        else:
-            stored["changes"].pop(self.action, None)
-            stored["cordons"] = [action for action in stored["cordons"] if action != self.action]
-        self.trial |= {"stage": "passed", "baseline": baseline, "cordons": [], "is_drained": False, "error": ""}
-        self.trial["observed"] = time.time()
-        inventory.save(run, self.node)
-
-    def forget(self, run: Run) -> None:
-        """Delete the trial of a node that has passed, or that was not changed."""
-        if self.node.notes["trial"] is self.trial and not self.is_open:
-            self.node.notes["trial"] = None
-            inventory.save(run, self.node)
+def _stored(member: NodeProgress) -> Trial:
+    return member.node.notes["trial"] or member.trial

@@ -80,6 +80,7 @@ DEPLOY = (
         nodes.forget_obsolete,
     ),
     dns.update,
+    When(nodes.exist).then(nodes.await_workloads),  # after the add-ons, which may be their cure
     recording.report,
     nodes.check_after_member_change,
     controllers.remind_of_migration,

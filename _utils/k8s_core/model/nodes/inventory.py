@@ -15,6 +15,7 @@ from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.config.sections import NodeSettings
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.nodes import node_health, node_reports
+from k8s_core.model.nodes.debts import Debt
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.node_reports import Machine, NodeObject, SurveyRequest
 from k8s_core.model.nodes.trial import Trial
@@ -35,6 +36,8 @@ class RollbackNote(TypedDict):
     change: str  # "" if the last change has passed
     error: str
     has_killed: bool  # the change has killed running pods
+    delay_s: float  # from its gate to a late failure that the rollback has cured; otherwise 0
+    subjects: list[str]  # the checks and workloads that have failed
 
 
 class AsideNote(TypedDict):
@@ -54,6 +57,7 @@ class Notes(TypedDict):
     digest: str  # of the files that the node last reported to run with; "" if that is not known
     trial: Trial | None
     rollback: RollbackNote
+    debts: dict[str, Debt]  # by workload, what its last drain has taken, until that is back
     aside: dict[str, AsideNote]  # by the name of the action
 
 
@@ -223,7 +227,12 @@ class Node:
     @property
     def is_held(self) -> bool:
         """Tell whether the node has to pass the gate before the formula's cordon is lifted."""
-        return bool(self.trial and self.trial["cordons"])
+        return bool(self.trial and self.trial["is_held"])
+
+    @property
+    def is_in_drain(self) -> bool:
+        """Tell whether the formula has evicted pods of the node, and has not uncordoned it yet."""
+        return bool(self.notes["debts"]) and self.cordon == "formula"
 
     @property
     def dedication(self) -> set[str]:

@@ -21,7 +21,7 @@ class Trial(TypedDict):
 
     stage: Stage
     changes: dict[str, str]  # by action, an identifier of what the node got. There are several only if it never passed between
-    cordons: list[str]  # the actions that keep the node cordoned
+    is_held: bool  # the node stays cordoned until it passes
     baseline: Baseline
     excused: list[str]  # the keys of the pods that failed before the change
     observed: float  # when the baseline was taken; 0 if it is only assumed
@@ -31,16 +31,16 @@ class Trial(TypedDict):
     error: str
 
 
-def new(action: str, change: str, baseline: Baseline, observed: float, stage: Stage = "observed") -> Trial:
+def new(changes: dict[str, str], baseline: Baseline, observed: float, stage: Stage = "observed") -> Trial:
     return {
-        "stage": stage, "changes": {action: change}, "cordons": [], "baseline": baseline, "excused": [], "observed": observed,
+        "stage": stage, "changes": changes, "is_held": False, "baseline": baseline, "excused": [], "observed": observed,
         "is_drained": False, "needs_drain": False, "exits": {}, "error": "",
     }  # fmt: skip
 
 
 def assumed(action: str, change: str, *checks: str) -> Trial:
     """Return the trial of a change that release 1.1 has begun, without a baseline."""
-    return new(action, change, node_gate.expecting(*checks), 0, "open") | {"cordons": [action]}
+    return new({action: change}, node_gate.expecting(*checks), 0, "open") | {"is_held": True}
 
 
 def migrated(trials: Mapping[str, Any]) -> Trial | None:
@@ -53,8 +53,9 @@ def migrated(trials: Mapping[str, Any]) -> Trial | None:
     if not (relevant := begun or dict(sorted(trials.items(), key=lambda item: item[1]["observed"])[-1:])):
         return None
     ordered = sorted(relevant.values(), key=lambda trial: trial["observed"])
-    merged = new("", "", ordered[0]["baseline"], ordered[0]["observed"], "open" if begun else "observed")
-    merged["changes"], merged["cordons"] = {action: trial["change"] for action, trial in relevant.items()}, [*begun]
+    changes = {action: trial["change"] for action, trial in relevant.items()}
+    merged = new(changes, ordered[0]["baseline"], ordered[0]["observed"], "open" if begun else "observed")
+    merged["is_held"] = bool(begun)
     merged["is_drained"] = merged["needs_drain"] = any(trial["is_drained"] for trial in ordered)
     merged["error"] = next((trial["error"] for trial in ordered if trial["error"]), "")
     return merged

@@ -2,7 +2,6 @@
 
 import pytest
 
-from k8s_core.master.engine.step import Step
 from k8s_core.master.nodes import wording
 from k8s_core.master.roll import conditions
 from k8s_core.model.runs.result import Outcome
@@ -37,12 +36,10 @@ def wait(run):
     return step.attempt(run)
 
 
-def test_nothing_is_awaited_without_a_condition_in_a_preview_or_with_the_override(new_run):
+def test_nothing_is_awaited_without_a_condition_or_with_the_override(new_run):
     declared = {"worker": {"between_waves": {"disks": condition()}}}
-    runs = [new_run(), new_run(declared, test=True), new_run(declared | {"rollout": {"ignore": ["between-waves"]}})]
-    assert [[*conditions.steps(run)] for run in runs] == [[], [], []]
-    (step,) = conditions.steps(new_run(declared), on_failure=(Step("Clean up"),))
-    assert step.on_failure == (Step("Clean up"),)
+    runs = [new_run(), new_run(declared | {"rollout": {"ignore": ["between-waves"]}})]
+    assert [[*conditions.steps(run)] for run in runs] == [[], []]
 
 
 def test_condition_that_holds_costs_one_job_and_no_pause(new_wait, minions, clock):

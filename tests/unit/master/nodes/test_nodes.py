@@ -13,7 +13,7 @@ from k8s_core.model.formats import toml
 from k8s_core.model.nodes import drain, node_reports
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome, Result
-from tests.support.simulated.kubelets import MORE_PODS, NEW, OLD, WORKERS, batches, founded, of_kubelets
+from tests.support.simulated.kubelets import MORE_PODS, NEW, OLD, WORKERS, batches, founded, of_kubelets, planned
 from tests.support.simulated.simulation import Interruption, Machine, address
 
 
@@ -54,7 +54,7 @@ def test_dry_run_changes_nothing(cluster):
     cluster.machines["w5"] = Machine()
     before = {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()}, cluster.snapshot()
     trace = cluster.run("deploy", test=True, confirm=True)
-    assert batches(trace)[:2] == [["w5"], ["w1"]] and "w4 would be drained and removed." in [own.message for own in trace.results]
+    assert planned(trace)[:2] == [["w5"], ["w1"]] and "w4 would be drained and removed." in [own.message for own in trace.results]
     assert before == (
         {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()},
         cluster.snapshot(),
@@ -74,7 +74,9 @@ def test_upgrade_resumes_after_any_step(tmp_path, kind):
         assert kind == "kill" or not cluster.machines["w1"].kubelet.cordon
         assert (cluster.run("deploy").errors, cluster.violations) == ([], [])
         kubelets = [cluster.machines[name].kubelet for name in ("w1", "w2")]
-        assert [(own.release, own.restarts, own.cordon) for own in kubelets] == [(NEW, 2, ""), (NEW, 2, "operator")]
+        assert [(own.release, own.cordon) for own in kubelets] == [(NEW, ""), (NEW, "operator")]
+        is_in_gate = kind == "kill" and titles[after].startswith(("Check that w", "Record the update"))  # so it is repeated
+        assert sum(own.restarts for own in kubelets) == 4 + is_in_gate
 
 
 def test_failed_change_reaches_no_further_node(cluster):
@@ -88,7 +90,9 @@ def test_failed_change_reaches_no_further_node(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "step"), [("stop", "Survey"), ("stop", "Apply"), ("stop", "PassGate"), ("kill", "PassGate")])
+@pytest.mark.parametrize(
+    ("kind", "step"), [("stop", "Survey"), ("stop", "Apply"), ("stop", "ApplyChange"), ("kill", "ApplyChange")]
+)
 def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
     cluster.declare(worker=MORE_PODS, scheduler={"settings": {"v": 3}})
     cluster.run("deploy", Interruption(kind, step))
@@ -163,7 +167,7 @@ def test_pod_without_an_owner_blocks_only_a_node_that_needs_a_reboot(cluster):
 
 def test_change_that_takes_a_minion_down_reaches_no_further_node(cluster):
     cluster.declare(worker=MORE_PODS)
-    assert batches(cluster.run("deploy", Interruption("crash", "PassGate", "w1"))) == [["w1"]]
+    assert batches(cluster.run("deploy", Interruption("crash", "ApplyChange", "w1"))) == [["w1"]]
     trace = cluster.run("deploy")
     assert batches(trace) == [] and "w1: has not responded since it got this change" in trace.text
     cluster.declare(workers={"w1": None})

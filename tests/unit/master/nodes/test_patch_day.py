@@ -90,7 +90,7 @@ def test_each_wave_is_chosen_from_live_data(cluster, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", ["Drain", "Reboot", "PassGate", "AwaitWorkloads", "MarkDone"])
+@pytest.mark.parametrize("step", ["Drain", "Reboot", "CheckNode", "AwaitWorkloads", "MarkDone"])
 def test_interrupted_reboot_continues_the_next_day_with_a_new_worker(cluster, step):
     assert reboot(cluster, Interruption("kill", "MarkDone"), batch_size=3).outcome is None
     reboot(cluster, Interruption("kill", step), batch_size=3)
@@ -214,7 +214,7 @@ def test_node_with_trouble_of_its_own_is_set_aside_in_every_run(cluster, fault):
 
 
 @pytest.mark.parametrize(
-    "interruption", [Interruption("silence", "SurveyNodes", "w2"), Interruption("silence", "PassGate", "w2")]
+    "interruption", [Interruption("silence", "SurveyNodes", "w2"), Interruption("silence", "ApplyChange", "w2")]
 )
 def test_silent_node_fails_each_deploy_only_while_it_lacks_a_change(cluster, interruption):
     configure(cluster, maxPods=200)
@@ -378,7 +378,7 @@ def test_pressure_on_a_node_of_the_killed_run_holds_up_no_other(cluster):
     configure(cluster, maxPods=200)
     kill_before(cluster, "w6")
     cluster.machines["w1"].kubelet.annotations["pressure"] = ["MemoryPressure"]
-    assert ([*cluster.run("deploy").runs[0].set_aside], having(cluster, "maxPods: 200")) == (["w1"], NAMES[1:])
+    assert (cluster.run("deploy").errors, having(cluster, "maxPods: 200")) == ([], NAMES)
 
 
 @pytest.mark.parametrize(("harm", "replacement_s"), [("starves-later", 0), ("exits-later", 50)])
@@ -426,7 +426,7 @@ def test_machines_that_are_switched_off_stop_the_roll_and_undo_nothing(cluster, 
 def test_rotation_stops_if_one_node_of_a_wave_misses_the_new_ca(cluster):
     cluster.declare(worker={"batch_size": 4})
     assert cluster.run("deploy").errors == []
-    trace = cluster.run("rotate_ca", Interruption("silence", "PassGate", "w3"), authority="kubernetes")
+    trace = cluster.run("rotate_ca", Interruption("silence", "ApplyChange", "w3"), authority="kubernetes")
     assert ("w3: the minion did not respond" in trace.errors[0][0], len(trace.runs[0].rolls)) == (True, 1)
 
 

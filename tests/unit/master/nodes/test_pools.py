@@ -13,7 +13,7 @@ from k8s_core.model.config import node_schema
 from k8s_core.model.config.parse import clusters
 from k8s_core.model.nodes import node_check, node_files
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
-from tests.support.simulated.kubelets import MORE_PODS, batches, founded, of_kubelets
+from tests.support.simulated.kubelets import MORE_PODS, batches, founded, of_kubelets, planned
 from tests.support.simulated.simulation import Interruption, Machine, address
 
 LOGIN = {"username": "nodes", "password": {"pillar": "site:password"}}
@@ -50,7 +50,7 @@ def settings(cluster, name):
 def test_one_node_of_each_pool_goes_first(cluster):
     cluster.declare(worker=MORE_PODS)
     expected = [["w1"], ["big"], ["w2", "w5"], ["w3"], ["c1"], ["c2"]]
-    assert batches(cluster.run("deploy", test=True)) == batches(cluster.run("deploy")) == expected
+    assert planned(cluster.run("deploy", test=True)) == batches(cluster.run("deploy")) == expected
 
 
 def test_change_that_breaks_one_pool_reaches_no_batch(cluster):
@@ -221,7 +221,7 @@ def test_nodes_that_a_refused_run_has_not_taken_over_stay_as_they_were(cluster):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("interruption", [None, Interruption("kill", "PassGate", "w1")])
+@pytest.mark.parametrize("interruption", [None, Interruption("kill", "ApplyChange", "w1")])
 def test_cni_plugins_pass_the_gate_and_restart_nothing(cluster, interruption):
     def deploy(version, interruption=None, **arguments):
         for machine in cluster.machines.values():

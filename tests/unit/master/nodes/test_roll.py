@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll.wave import PassGate
+from k8s_core.master.roll.stages import ApplyChange
 from k8s_core.model.config import node_schema
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
@@ -39,7 +39,7 @@ def configure(cluster, **settings):
 
 
 def batches(trace):
-    return [[task.name for task in step.batch] for step in trace.steps if isinstance(step, PassGate)]
+    return [[member.name for member in step.wave] for step in trace.steps if isinstance(step, ApplyChange)]
 
 
 def working(cluster):
@@ -82,7 +82,7 @@ def test_harm_behind_a_ready_node_is_rolled_back(cluster, harm):
 @pytest.mark.parametrize("is_master_lost", [False, True])
 def test_damage_of_an_interrupted_change_is_no_baseline(cluster, is_master_lost):
     configure(cluster, harm="no-sandbox")
-    cluster.run("deploy", Interruption("crash", "PassGate", "w1"))
+    cluster.run("deploy", Interruption("crash", "ApplyChange", "w1"))
     cluster.machines["w1"].responds = True
     if is_master_lost:
         shutil.rmtree(cluster.state)

@@ -23,7 +23,7 @@ def reboot(cluster, *names):
 
 def interrupt_w1(cluster):
     cluster.declare(worker=CONTAINERD_2)
-    cluster.run("deploy", Interruption("crash", "PassGate", "w1"))
+    cluster.run("deploy", Interruption("crash", "ApplyChange", "w1"))
     cluster.machines["w1"].responds = True
     return cluster.machines["w1"].kubelet
 
@@ -134,16 +134,15 @@ def remove(cluster, name):
 @pytest.mark.parametrize("command", [reboot, remove])
 def test_drain_that_takes_the_only_pod_for_good_stops_the_run(cluster, monkeypatch, command):
     lose_all_pods(cluster, monkeypatch, replicas=1)
-    assert "w4: ReplicaSet shop/web has 0 of 1 pods ready." in command(cluster, "w4").errors[0][0]
+    assert "w4: ReplicaSet shop/web has 0 of 1 pods ready" in command(cluster, "w4").errors[0][0]
     assert cluster.machines["w4"].kubelet.marks
 
 
 @pytest.mark.parametrize("command", [reboot, remove])
-def test_workload_that_also_fails_on_other_nodes_stops_no_run(cluster, monkeypatch, command):
+def test_drain_after_which_all_pods_fail_stops_the_run_and_advises_no_override(cluster, monkeypatch, command):
     lose_all_pods(cluster, monkeypatch, replicas=2)
-    trace = command(cluster, "w4")
-    assert (trace.errors, "also on the nodes that were not drained" in trace.text) == ([], True)
-    assert "as ready as before" not in trace.text
+    error = command(cluster, "w4").errors[0][0]
+    assert ("has 0 of 2 pods ready" in error, "ignore=" in error) == (True, False)
 
 
 def test_drained_rollback_that_takes_the_only_pod_for_good_stops_the_run(cluster, monkeypatch):
@@ -152,7 +151,7 @@ def test_drained_rollback_that_takes_the_only_pod_for_good_stops_the_run(cluster
     shutil.rmtree(cluster.state / "nodes.d")
     lose_all_pods(cluster, monkeypatch, replicas=1)
     cluster.declare(worker={"runtime": None})
-    assert "w1: ReplicaSet shop/web has 0 of 1 pods ready." in cluster.run("deploy").errors[0][0]
+    assert "w1: ReplicaSet shop/web has 0 of 1 pods ready" in cluster.run("deploy").errors[0][0]
 
 
 def test_missing_replacement_comes_with_the_schedulers_reason(cluster):

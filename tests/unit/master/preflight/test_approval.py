@@ -195,7 +195,7 @@ def test_guess_of_a_secret_cannot_be_tested_without_the_masters_key(cluster):
     assert plan(cluster) != identity
 
 
-@pytest.mark.parametrize(("kind", "moment"), [("fail", "Apply"), ("kill", "CheckHealth"), ("stop", "PassGate")])
+@pytest.mark.parametrize(("kind", "moment"), [("fail", "Apply"), ("kill", "CheckHealth"), ("stop", "ApplyChange")])
 def test_interrupted_deploy_resumes_with_the_same_id(cluster, kind, moment):
     for edit in ("release", "controller", "kubelet"):
         pending_edits.edit(cluster, edit, 4)

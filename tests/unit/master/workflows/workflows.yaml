@@ -27,7 +27,7 @@ parts:
   - &begin [Survey, health on c1 c2 c3, BackUpFirst required]
   - &begin-with-nodes [Survey, health on c1 c2 c3, SurveyNodes, CheckCredentials, BackUpFirst required]
   - &drop-with-nodes [CheckCredentials, AdvanceRotation drop, *rollout, ReportCutOff, AdvanceRotation end]
-  - &roll [SurveyNodes, AnnounceWaves, RecordBaseline, Bookkeeping, PassGate, Bookkeeping, Report]
+  - &roll [SurveyNodes, AnnounceWaves, RecordBaseline, ApplyChange, CheckNode, KeepChange, Report]
   - &upgrade {release: 1.37.3, etcd: {settings: {snapshot-count: 5000}}}
   - &flag {apiserver: {settings: {v: 3}}}
   - &endpoint {endpoint: {managed: true, address: 10.8.0.100}}
@@ -295,7 +295,7 @@ rotate_ca:
         - [*certificates, rehearsal on c1 c2 c3 (ignore=holders), KeepCertificates]
         - [apiserver on c1 (ignore=holders), apiserver on c2 (ignore=holders), apiserver on c3 (ignore=holders)]
         - [health on c1 c2 c3 (ignore=holders repaired), *record, SurveyNodes]
-      - [AnnounceWaves, PassGate, CheckReconnected, ReportCutOff, AdvanceRotation end, health on c1 c2 c3, End]
+      - [AnnounceWaves, ApplyChange, KeepChange, CheckReconnected, ReportCutOff, AdvanceRotation end, health on c1 c2 c3, End]
   without overlap, unconfirmed:
     arguments: {authority: signer, overlap: false}
     outcome: unconfirmed
@@ -452,11 +452,11 @@ reboot:
     leader: c1
     arguments: {confirm: true}
     steps:
-      - [*checked, AnnounceWaves, Reboot c2, health on c2, Settle, MarkDone, Reboot c3, health on c3, Settle, MarkDone]
-      - [Reboot c1, health on c1, Settle, MarkDone, Finish]
+      - [*checked, AnnounceWaves, Reboot c2, health on c2, Settle, KeepChange, MarkDone, Reboot c3, health on c3, Settle, KeepChange, MarkDone]
+      - [Reboot c1, health on c1, Settle, KeepChange, MarkDone, Finish]
   one node with an SLS:
     arguments: {confirm: true, reboot: {nodes: [c2], sls: [site.patches]}}
-    steps: [*checked, AnnounceWaves, site.patches on c2, health on c2, CheckRestartable, Reboot c2, health on c2, Settle, MarkDone, Finish]
+    steps: [*checked, AnnounceWaves, site.patches on c2, health on c2, CheckRestartable, Reboot c2, health on c2, Settle, KeepChange, MarkDone, Finish]
   not required:
     responses: {k8s_node.needs_reboot: false}
     arguments: {confirm: true, reboot: {nodes: [c2], if_required: true}}

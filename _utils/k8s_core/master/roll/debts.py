@@ -1,0 +1,110 @@
+"""
+This module waits until the workloads that a drain has taken pods from are whole again.
+
+The debts are in the notes of the drained node, so they outlast any interruption, and hold up the drains of every command.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import remote
+from k8s_core.master.nodes import inventory, jobs
+from k8s_core.master.nodes.wording import accepts_loss, leave_out, override, some
+from k8s_core.master.roll import polling
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.nodes import debts
+from k8s_core.model.nodes.debts import Debt, Shortfall
+from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.system.waiting import Deadline
+
+
+def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
+    """Yield the step that waits for all debts. Nodes whose drain has begun do not wait for pods that may be waiting for them."""
+    is_resumed = all(node.is_in_drain for node in members)
+    return _steps(run, run.nodes, _owed_by_cordoned(run) if is_resumed else ())
+
+
+def before_rollback(run: Run, node: Node) -> Iterator[Step]:
+    """Yield the step that waits for the debts of other nodes. The pods that this one owes may need its rollback."""
+    return _steps(run, run.nodes, {*node.notes["debts"], *_owed_by_cordoned(run)})
+
+
+def after_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
+    """Yield the step that waits for the debts of these nodes, as far as they do not depend on another cordoned node."""
+    return _steps(run, members, _owed_by_cordoned(run, but=members))
+
+
+def remaining(run: Run) -> Iterator[Step]:
+    """Yield the step that waits for the debts that earlier runs have left on nodes that are back in service."""
+    return after_drain(run, [node for node in run.nodes if node.notes["debts"] and node.works and not node.is_in_drain])
+
+
+def is_waited_for(run: Run, node: Node) -> bool:
+    """Tell whether a pod that was evicted from a cordoned node has found no other. Raises FormulaError."""
+    return node.is_in_drain and any(own["is_waiting"] for own in _shortfalls(run, node.notes["debts"]).values())
+
+
+def _owed_by_cordoned(run: Run, but: Collection[Node] = ()) -> set[str]:
+    return {key for node in run.nodes if node.is_in_drain and node not in but for key in node.notes["debts"]}
+
+
+def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iterator[Step]:
+    owed = {node: {*node.notes["debts"]} - {*excluded} for node in members if node.notes["debts"] and not node.is_skipped}
+    if owed := {node: keys for node, keys in owed.items() if keys and not run.request.is_preview}:
+        yield AwaitWorkloads(f"Wait for the workloads of {some(node.name for node in owed)}", owed)
+
+
+def _shortfalls(run: Run, owed: dict[str, Debt]) -> dict[str, Shortfall]:
+    return jobs.ask(run, remote.api.shortfalls(owed)) if owed else {}
+
+
+@dataclass(frozen=True)
+class AwaitWorkloads(Step):
+    """Waits until debts are settled. A timeout fails the run, and settles nothing."""
+
+    owed: Mapping[Node, Collection[str]]  # the keys of the workloads, by the node that has their debts
+    part, changes_machines = "drain", True
+
+    @property
+    def concerns(self) -> str:
+        return some(node.name for node in self.owed)
+
+    def execute(self, run: Run) -> Result:
+        awaited, short = dict[str, Debt](), dict[str, Shortfall]()
+        for node, keys in self.owed.items():
+            if accepts_loss(run, node):
+                run.warnings.append(f"{node.name}: its drained pods are not waited for, as requested.")
+            else:
+                awaited = debts.merged(awaited, {key: node.notes["debts"][key] for key in keys})
+
+        def pending() -> list[str]:
+            nonlocal short
+            short = _shortfalls(run, awaited)
+            return [f"{some(self._debtors([key]))}: {debts.describe(key, own).rstrip('.')}." for key, own in short.items()]
+
+        lines = polling.wait(run, pending, Deadline(run.config["worker"]["drain_timeout_s"]))
+        for node, keys in self.owed.items():
+            settled = keys if accepts_loss(run, node) else {*keys} - short.keys()
+            node.notes["debts"] = {key: debt for key, debt in node.notes["debts"].items() if key not in settled}
+            inventory.save(run, node)
+        if lines:
+            return Result("\n".join([*lines, self._advice(run, short)]), Outcome.FAILED, concerns=self.concerns)
+        return Result("They are as ready as before.")
+
+    def _debtors(self, keys: Collection[str]) -> list[str]:
+        return [node.name for node, own in self.owed.items() if any(key in own for key in keys)]
+
+    def _advice(self, run: Run, short: Mapping[str, Shortfall]) -> str:
+        """Return the way out. Once a workload has no ready pod, no floor would protect it from the rest of the roll."""
+        timeout_s, names = run.config["worker"]["drain_timeout_s"], self._debtors(short)
+        advice = [
+            f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node is "
+            "drained. Repair the workload or scale it down, and run this again."
+        ]
+        if broken := [name for name in names if run.nodes[name].error or not run.nodes[name].works]:
+            advice.append(leave_out(run, broken))
+        elif all(own["ready"] for own in short.values()):
+            advice.append(override(run, "workloads", names))
+        return f"{' '.join(filter(None, advice))}\n  Next: kubectl get pods --all-namespaces -o wide"
