@@ -20,41 +20,24 @@ MAX_LOOKUPS = 5  # of pods with such events, for each node
 
 
 def readiness(api: Instance, keys: Collection[str]) -> dict[str, WorkloadReadiness]:
-    """Return how ready these workloads are. Each key is NAMESPACE/KIND/NAME."""
-    result, pods = dict[str, WorkloadReadiness](), dict[str, list[Object]]()
+    """Return how ready the DaemonSets and StatefulSets among these workloads are. The gate asks about no other kind."""
+    result = dict[str, WorkloadReadiness]()
     with Client(api, TRIES) as client:
         for key in keys:
             namespace, kind, name = drain.WorkloadKey.parse(key)
-            is_built_in = kind in ("ReplicaSet", "StatefulSet", "DaemonSet")
-            if is_built_in and (owner := client.find(f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}")):
+            path = f"/apis/apps/v1/namespaces/{namespace}/{kind.lower()}s/{name}"
+            if kind in ("StatefulSet", "DaemonSet") and (owner := client.find(path)):
                 status = owner.get("status", {})
                 result[key] = {
                     "ready": status.get("numberReady", status.get("readyReplicas", 0)),
                     "desired": status.get("desiredNumberScheduled", owner["spec"].get("replicas", 0)),
                     "generation": owner["metadata"]["generation"],
                 }
-            elif kind != "Job":  # whose pods come and go, and may be queued, as may all that end by themselves
-                if namespace not in pods:
-                    pods[namespace] = [*filter(_is_active, client.items(f"/api/v1/namespaces/{namespace}/pods"))]
-                own = [pod for pod in pods[namespace] if drain.workload_of(pod) == key and not drain.ends_by_itself(pod)]
-                result[key] = {"ready": sum(map(node_gate.is_ready, own)), "desired": len(own), "generation": 0}
     return result
 
 
 def _is_active(pod: Object) -> bool:
     return not drain.has_ended(pod) and not pod["metadata"].get("deletionTimestamp")
-
-
-def unscheduled(api: Instance, keys: Collection[str]) -> dict[str, str]:
-    """Return by workload what the scheduler says about a pod for which it finds no node."""
-    reasons = {}
-    with Client(api, TRIES) as client:
-        for namespace in {drain.WorkloadKey.parse(key).namespace for key in keys}:
-            for pod in client.items(f"/api/v1/namespaces/{namespace}/pods", "spec.nodeName="):
-                message = node_gate.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
-                if message and drain.workload_of(pod) in keys:
-                    reasons[drain.workload_of(pod)] = f"{drain.name_of(pod)} is Pending: {message[:500].rstrip('.')}"
-    return reasons
 
 
 def handler_users(api: Instance, handlers: Mapping[str, Collection[str]]) -> dict[str, dict[str, list[str]]]:

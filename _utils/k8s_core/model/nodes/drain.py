@@ -62,13 +62,6 @@ class Counts(NamedTuple):
     waiting: int = 0  # evicted from the node that is being drained, and able to run only there
 
 
-class Floor(TypedDict):
-    """Says how many pods a workload must keep while it leaves a node. Either of the two numbers is enough."""
-
-    ready: int
-    settled: int  # ready, or without a node that could take them; to wait for those would be in vain
-
-
 class WorkloadKey(NamedTuple):
     """Holds the parts of NAMESPACE/KIND/NAME, the form in which jobs and stored trials name a workload."""
 

@@ -39,7 +39,7 @@ class WorkloadReadiness(TypedDict):
 
     ready: int
     desired: int
-    generation: int  # 0 if only its pods are known
+    generation: int  # up to release 1.3, 0 for an owner that is not of the group ``apps``
 
 
 class StartedPod(TypedDict):
@@ -254,7 +254,7 @@ def lost_checks(before: Baseline, errors: node_health.Errors) -> dict[str, str]:
 
 def lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterator[tuple[str, str]]:
     """Yield the key of each pod that worked before the change and no longer does, with the reason."""
-    is_rebooted, short = before["boot_id"] != after["node"]["boot_id"], shortfalls(before["workloads"], after["workloads"])
+    is_rebooted = before["boot_id"] != after["node"]["boot_id"]
     for key, former in before["pods"].items():
         pod, workload = after["pods"].get(key), former["workload"]
         if is_drained and not former["stays"]:
@@ -265,13 +265,8 @@ def lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterato
         elif former["stays"]:
             if error := _replacement_error(workload, before, after):
                 yield key, error
-        # Only a StatefulSet deletes a killed pod at once. Any other pod that is gone was evicted or deleted.
-        elif (
-            workload in short
-            and drain.WorkloadKey.parse(workload).kind == "StatefulSet"
-            and _is_steady(before["workloads"][workload], after["workloads"][workload])
-        ):
-            yield key, f"it is gone, and {short[workload]}"
+        elif error := _member_error(workload, before, after):
+            yield key, error
 
 
 def _replacement_error(daemon_set: str, before: Baseline, after: Observation) -> str:
@@ -291,24 +286,17 @@ def _replacement_error(daemon_set: str, before: Baseline, after: Observation) ->
     return "its DaemonSet has not replaced it" if present["desired"] >= former["desired"] else ""
 
 
-def _is_steady(before: WorkloadReadiness, after: WorkloadReadiness) -> bool:
-    """Tell whether a workload has no rollout of its own that would explain a deleted pod."""
-    return before["ready"] >= before["desired"] and before["generation"] == after["generation"] and after["generation"] > 0
-
-
-def shortfalls(
-    before: Mapping[str, WorkloadReadiness], after: Mapping[str, WorkloadReadiness], is_early: bool = False
-) -> dict[str, str]:
+def _member_error(workload: str, before: Baseline, after: Observation) -> str:
     """
-    Describe the workloads that have fewer ready pods than before. A workload that was scaled down or deleted needs fewer.
+    Return why a pod of this workload that is gone counts as lost; "" if it does not.
 
-    For a workload of a Kubernetes operator, only the pods are known, not the desired number. With ``is_early``, a missing pod of
-    such a workload counts as yet to be created.
+    Only a StatefulSet deletes a killed pod at once, and only if it has no rollout of its own that would explain that. Any other
+    pod that is gone was evicted or deleted.
     """
-    result = {}
-    for key in sorted(before.keys() & after.keys()):
-        namespace, kind, name = drain.WorkloadKey.parse(key)
-        desired = (before if is_early and not before[key]["generation"] else after)[key]["desired"]
-        if after[key]["ready"] < (needed := min(before[key]["ready"], desired)):
-            result[key] = f"{kind} {namespace}/{name} has {after[key]['ready']} of {needed} pods ready"
-    return result
+    key, former, present = drain.WorkloadKey.parse(workload), before["workloads"].get(workload), after["workloads"].get(workload)
+    if key.kind != "StatefulSet" or not (former and present):
+        return ""
+    is_steady = former["ready"] >= former["desired"] and former["generation"] == present["generation"]
+    needed = min(former["ready"], present["desired"])
+    is_short = is_steady and present["ready"] < needed
+    return f"it is gone, and {key.title} has {present['ready']} of {needed} pods ready" if is_short else ""

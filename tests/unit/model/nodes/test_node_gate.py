@@ -104,12 +104,6 @@ def test_test_pod_without_room_is_tried_once_more():
     assert first.may_improve and not judge(before, after, False, first).may_improve
 
 
-@pytest.mark.parametrize("is_early", [True, False])
-def test_operator_gets_time_to_create_a_replacement(is_early):
-    before, after = ({"db/Cluster/pg": {"ready": count, "desired": count, "generation": 0}} for count in (3, 2))
-    assert bool(node_gate.shortfalls(before, after, is_early)) is is_early
-
-
 @pytest.mark.parametrize(("grace_s", "is_awaited"), [(30, True), (0, False)], ids=["unmounting", "only a finalizer is left"])
 def test_drain_waits_beyond_the_final_phase(grace_s, is_awaited):
     metadata = {"deletionTimestamp": "2027-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace_s}
