@@ -606,7 +606,7 @@ class Nodes:
         own = {key: {"ready": ready, "needed": needed, "is_waiting": True, "cause": cause} for key, needed in short.items()}
         return own | self._really(evictions.shortfalls, {key: debt for key, debt in owed.items() if self._is_added(key)})
 
-    def evict(self, _, names, forced, uids, unpaced, owed=None):
+    def evict(self, _, names, forced, uids, unpaced, owed=None, placeless=()):
         cluster, wave = self.cluster, names
         self.cordon(_, names)
         unmanaged = self.unmanaged(_, [name for name in names if name not in forced])
@@ -624,7 +624,7 @@ class Nodes:
         for own in map(self.kubelet, names):
             own.mounted_until = cluster.now() + own.unmount_s if own.has_pods else own.mounted_until
             own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
-        added = self._really(evictions.evict, names, forced, uids, unpaced, owed)
+        added = self._really(evictions.evict, names, forced, uids, unpaced, owed, placeless)
         left = {name: [*self.kubelet(name).blockers, *added.get(name, ())] for name in names}
         return unmanaged | {name: pods for name, pods in left.items() if pods}
 

@@ -59,6 +59,7 @@ def evict(
     uids: Collection[str] | None,
     unpaced: Collection[str],
     owed: Mapping[str, Debt] | None = None,
+    placeless: Collection[str] = (),
 ) -> dict[str, list[RemainingPod]]:
     """
     Cordon nodes, and evict their pods for a few seconds. Returns the pods that are left, by node.
@@ -66,6 +67,7 @@ def evict(
     A pod without an owner is evicted only from a node in ``forced``. On any other, no pod is touched while it is there. Later
     calls name the ``uids`` of the pods that were left: one that tolerates the cordon is replaced on the same node, and must not
     be evicted again and again. The floor holds on all nodes but the ``unpaced``. ``owed`` has the debts of this drain.
+    The operator has accepted that the replacements of the workloads in ``placeless`` find no node.
     """
     if uids is None:
         nodes.cordon(api, names)
@@ -74,12 +76,12 @@ def evict(
         for _ in waiting.attempts(ROUND_S, POLL_S):
             pods = [pod for name in names for pod in nodes.pods_on(client, name) if drain.must_leave(pod)]
             wanted = {pod["metadata"]["uid"] for pod in pods} if wanted is None else wanted
-            floors = _Floors(client, owners, owed or {}, unpaced)
+            floors = _Floors(client, owners, owed or {}, unpaced, placeless)
             left = _evict_round(api, [pod for pod in pods if pod["metadata"]["uid"] in wanted], forced, floors)
             names = [*dict.fromkeys(pod["spec"]["nodeName"] for pod, _ in left)]
             if all(hold.cause in ("unmanaged", "untouched") for _, hold in left):
                 break
-        floors = _Floors(client, owners, owed or {}, unpaced)  # the last round has changed the counts
+        floors = _Floors(client, owners, owed or {}, unpaced, placeless)  # the last round has changed the counts
         return drain.by_node((pod, floors.explained(pod, hold)) for pod, hold in left)
 
 
@@ -155,8 +157,11 @@ class _Workloads:
 class _Floors:
     """Decides from the pods of one moment which evictions the workloads can spare."""
 
-    def __init__(self, client: Client, owners: Owners, owed: Mapping[str, Debt], unpaced: Collection[str]) -> None:
-        self._client, self._owners, self._owed, self._unpaced = client, owners, owed, unpaced
+    def __init__(
+        self, client: Client, owners: Owners, owed: Mapping[str, Debt], unpaced: Collection[str], placeless: Collection[str]
+    ) -> None:
+        self._client, self._owners = client, owners
+        self._owed, self._unpaced, self._placeless = owed, unpaced, placeless
         self._workloads, self._now = _Workloads(client, owners), time.time()
         self._counts: dict[str, Counts] = {}
         self._selectors: dict[str, list[Object]] = {}
@@ -167,7 +172,7 @@ class _Floors:
         key, node = drain.replica_of(pod), pod["spec"]["nodeName"]
         if not debts.is_owed(pod) or self._has_budget(key):
             return True
-        counts, waits = self._count(pod), functools.partial(self._waits_only_for, node)
+        counts, waits = self._count(pod), functools.partial(self._cannot_come, node)
         if node not in self._unpaced:
             here = floor.with_waiting(counts, self._workloads.pods(key), self._debt(key), self._now, waits)
             if not drain.spare(here):
@@ -220,7 +225,10 @@ class _Floors:
             self._selectors[namespace] = [own["spec"]["selector"] for own in budgets if own["spec"].get("selector") is not None]
         return [selector for selector in self._selectors[namespace] if _selects(selector, pod)]
 
-    def _waits_only_for(self, name: str, pod: Object) -> bool:
+    def _cannot_come(self, name: str, pod: Object) -> bool:
+        """Tell whether the drain of this node would wait in vain for a pod that has no node."""
+        if drain.replica_of(pod) in self._placeless:
+            return True
         uid = pod["metadata"]["uid"]
         if uid not in self._volumes:
             self._volumes[uid] = [*nodes.volumes_of(self._client, pod)]

@@ -47,7 +47,7 @@ class Drain(Step):
         deadline = Deadline(run.config["worker"]["drain_timeout_s"])
         members = [member for member in self.wave if not ignores(run, "drain", member.node)]
         starts = _begin(run, members)
-        names, left = _evict(run, [*starts], deadline)
+        names, left = _evict(run, [*starts], [key for member in members for key in member.placeless], deadline)
         volumes = _await_volumes(run, [name for name in names if name not in left and starts[name]["node"]["volumes"]], deadline)
         for member in members:
             if member.name in left:
@@ -68,7 +68,10 @@ class Drain(Step):
         if any(pod["cause"] in ("unmanaged", "unfinished") for pod in pods):
             advice = "Delete or move it, or let it end. The override deletes it for good."
             return f"it cannot be drained: {causes} {advice} {override(run, 'unmanaged-pods', [member.name])}"
-        return self._explain(run, member, f"{causes} {rules.advice(pods)}.", may_skip=not rules.would_finish_off(pods))
+        cause, is_safe = f"{causes} {rules.advice(pods)}.", not rules.would_finish_off(pods)
+        if is_safe and all(pod["cause"] == "paced" for pod in pods):  # this override still evicts the pods in good order
+            return f"{self._explain(run, member, cause, may_skip=False)} {override(run, 'workloads', [member.name])}"
+        return self._explain(run, member, cause, may_skip=is_safe)
 
     def _explain(self, run: Run, member: NodeProgress, cause: str, may_skip: bool = True) -> str:
         text = f"its drain did not end within {run.config['worker']['drain_timeout_s']:g} s ({PILLAR}:worker:drain_timeout_s): "
@@ -93,7 +96,9 @@ def _begin(run: Run, members: Wave) -> dict[str, DrainStart]:
     return able
 
 
-def _evict(run: Run, names: list[str], deadline: Deadline) -> tuple[list[str], Mapping[str, list[RemainingPod]]]:
+def _evict(
+    run: Run, names: list[str], placeless: list[str], deadline: Deadline
+) -> tuple[list[str], Mapping[str, list[RemainingPod]]]:
     """Move the pods off the nodes. Return the nodes whose kubelets still report at the end, and the pods that are left."""
     forced = [name for name in names if ignores(run, "unmanaged-pods", run.nodes[name])]
     unpaced = [name for name in names if accepts_loss(run, run.nodes[name])]
@@ -106,7 +111,7 @@ def _evict(run: Run, names: list[str], deadline: Deadline) -> tuple[list[str], M
         if uids:
             names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
         busy = [name for name in names if not uids or name in left]
-        left = jobs.ask(run, remote.api.evict(busy, forced, uids, unpaced, owed)) if busy else {}
+        left = jobs.ask(run, remote.api.evict(busy, forced, uids, unpaced, owed, placeless)) if busy else {}
         return rules.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})
 
     polling.wait(run, remaining, deadline)

@@ -108,8 +108,9 @@ class Api:
         for start in drain.begin({}, names).values():
             self.owed = debts.merged(self.owed, json.loads(json.dumps(start["debts"])))
 
-    def left(self, *names, forced=(), unpaced=()):
-        return [pod for pods in drain.evict({}, names, forced, None, unpaced, self.owed).values() for pod in pods]
+    def left(self, *names, forced=(), unpaced=(), placeless=()):
+        by_node = drain.evict({}, names, forced, None, unpaced, self.owed, placeless)
+        return [pod for pods in by_node.values() for pod in pods]
 
     def evict(self, *names, **options):
         """Return the names of the pods that one call has evicted."""
@@ -196,6 +197,16 @@ def test_replacements_that_fit_only_on_this_node_do_not_hold_its_drain(api, begi
     begin("w1")
     api.replace(api.evict("w1")[0], "")
     assert api.evict("w1") == ["web-a-0"]
+
+
+def test_replacement_that_may_stay_without_a_place_holds_no_drain_while_it_has_none(api):
+    api.workload("db", ["w1", "w1", "w3"])
+    api.nodes["w2"] = objects.node("w2", cordon="formula")
+    api.replace(api.evict("w1")[0], "w3")
+    assert api.evict("w1", placeless=[DB]) == []
+    api.replace("db-1", "")
+    assert api.evict("w1") == []
+    assert api.evict("w1", placeless=[DB]) == ["db-0"]
 
 
 def test_pod_that_had_no_node_before_the_drain_excuses_no_eviction(api):

@@ -75,6 +75,33 @@ def test_override_of_the_drain_says_what_it_does_to_pods(cluster, pillar, harm):
     assert f"w1: not drained, as requested, so {harm}" in cluster.run("deploy", test=True).text
 
 
+@pytest.mark.parametrize(
+    ("cause", "is_vital", "advised"),
+    [("budget", False, ["drain:w1"]), ("paced", False, ["workloads:w1"]), ("budget", True, []), ("paced", True, [])],
+)
+def test_stuck_drain_advises_no_override_that_finishes_off_a_workload(cluster, cause, is_vital, advised):
+    hold = {"cause": cause, "reason": "No", "culprit": "shop/db-1 on w2 is not ready", "is_vital": is_vital}
+    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/db-0", "uid": "1", **hold}]
+    cluster.declare(worker={"drain_timeout_s": 5})
+    error = reboot(cluster, "w1").errors[0][0]
+    assert (hold["culprit"] in error, re.findall(r"ignore=(\S+:w1)", error)) == (True, advised)
+
+
+@pytest.mark.parametrize(("entry", "expected"), [("workloads", []), ("workloads:w1", ["w1"]), ("workloads:*", ["w1", "w2"])])
+def test_only_the_override_for_nodes_lifts_the_floor(cluster, monkeypatch, entry, expected):
+    lifted, evict = [], Nodes.evict
+
+    def recording(nodes, minion, names, forced, uids, unpaced, *more):
+        lifted.extend(unpaced)
+        return evict(nodes, minion, names, forced, uids, unpaced, *more)
+
+    monkeypatch.setattr(Nodes, "evict", recording)
+    cluster.declare(rollout={"ignore": [entry]})
+    cluster.run("deploy")
+    reboot(cluster, "w1", "w2")
+    assert sorted({*lifted}) == expected
+
+
 # -- a second machine
 
 
