@@ -11,6 +11,7 @@ from k8s_core.master.nodes import aside, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.roll import gate
+from k8s_core.master.roll.polling import POLL_S
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import check, node_gate, node_health, node_reports, traffic
@@ -115,7 +116,7 @@ class CheckReconnected(Step):
 
     def execute(self, run: Run) -> Result:
         obstacles = {node.name: "" for node in self.members if node.name not in run.stranded}
-        for _ in run.deadline(gate.TEST_POD_S).attempts(gate.POLL_S) if obstacles else ():
+        for _ in run.deadline(gate.TEST_POD_S).attempts(POLL_S) if obstacles else ():
             try:
                 observations = gate.observe(run, gate.vitals(run, [run.nodes[name] for name in obstacles]), obstacles, 0, {})
             except FormulaError as exc:
@@ -142,7 +143,7 @@ def _test(run: Run, members: Sequence[Node]) -> dict[str, str]:
     if dual_stack := [node.name for node in members if _may_have_gained_family(run, node)]:
         _delete_stale_pods(run, dual_stack, ())
     deadline, clearings = Deadline(run.config["worker"]["ready_timeout_s"], run.stop_if_requested), collections.Counter[str]()
-    for _ in deadline.attempts(lambda _: CLEARING_S if clearings else gate.POLL_S):
+    for _ in deadline.attempts(lambda _: CLEARING_S if clearings else POLL_S):
         results = _attempt(run, members, clearings, deadline.left_s)
         if not (members := [run.nodes[name] for name, result in results.items() if not isinstance(result, Passed)]):
             break

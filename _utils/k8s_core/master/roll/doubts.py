@@ -8,12 +8,12 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.roll import gate, traffic
-from k8s_core.master.roll.gate import OnTrial
 from k8s_core.model.nodes import hindsight, node_gate, node_health
 from k8s_core.model.nodes.hindsight import Ailment, NodeAilments
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import CHECKS, PRESSURE, Impact
 from k8s_core.model.nodes.node_reports import Vitals
+from k8s_core.model.nodes.progress import NodeProgress
 from k8s_core.model.util import grouping
 
 
@@ -28,8 +28,8 @@ class Doubt:
 
 def find(
     run: Run,
-    subjects: Mapping[str, OnTrial],
-    members: Sequence[Node],
+    members: Mapping[str, NodeProgress],
+    asked: Sequence[Node],
     total: int,
     ailments: Mapping[str, NodeAilments],
     can_revert: bool,
@@ -37,21 +37,21 @@ def find(
     """
     Return what has got worse, by node.
 
-    Of ``total`` changed nodes, ``subjects`` has those that the API gives reason to look at, and the ``members`` whose machines
-    are asked, because a machine notices a failure sooner.
+    Of ``total`` changed nodes, ``members`` has those that there is reason to look at. The machines of the nodes in ``asked``
+    report themselves, because a machine notices a failure sooner than the API.
     """
-    reports = _reports(run, members)
-    checks = {name: _lost_checks(subject, reports.get(name)) for name, subject in subjects.items()}
+    reports = _reports(run, asked)
+    checks = {name: _lost_checks(member, reports.get(name)) for name, member in members.items()}
     if 2 * sum(PRESSURE in own for own in checks.values()) < total:  # some node of many is always short of memory
         checks = {name: [check for check in own if check != PRESSURE] for name, own in checks.items()}
-    pods, exits = _failing_pods(subjects, total, ailments, can_revert), _telling_exits(subjects, reports)
-    doubts = {name: Doubt(checks[name], pods.get(name, []), exits.get(name, {})) for name in subjects}
+    pods, exits = _failing_pods(members, total, ailments, can_revert), _telling_exits(members, reports)
+    doubts = {name: Doubt(checks[name], pods.get(name, []), exits.get(name, {})) for name in members}
     return {name: doubt for name, doubt in doubts.items() if doubt != Doubt()}
 
 
-def _reports(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
+def _reports(run: Run, asked: Sequence[Node]) -> dict[str, Vitals]:
     """Return the reports of the machines that respond. Their checks include what their running pods fail to do."""
-    reports = gate.vitals(run, members, sends=True) if members else {}
+    reports = gate.vitals(run, asked, sends=True) if asked else {}
     reports = {name: report for name, report in reports.items() if report["boot_id"]}
     trips, errors = {name: report.get("traffic") or [] for name, report in reports.items()}, {}
     if any(trip["error"] for own in trips.values() for trip in own):
@@ -60,29 +60,29 @@ def _reports(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
     return {name: report | {"checks": report["checks"] | errors.get(name, {})} for name, report in reports.items()}
 
 
-def _lost_checks(subject: OnTrial, report: Vitals | None) -> list[str]:
-    assert subject.node.api
-    errors = node_health.of_object(subject.node.api) | (report["checks"] if report else {})
-    return [check for check in node_gate.lost_checks(subject.trial["baseline"], errors) if CHECKS[check].impact > Impact.RISK]
+def _lost_checks(member: NodeProgress, report: Vitals | None) -> list[str]:
+    assert member.node.api
+    errors = node_health.of_object(member.node.api) | (report["checks"] if report else {})
+    return [check for check in node_gate.lost_checks(member.trial["baseline"], errors) if CHECKS[check].impact > Impact.RISK]
 
 
 def _failing_pods(
-    subjects: Mapping[str, OnTrial], total: int, ailments: Mapping[str, NodeAilments], can_revert: bool
+    members: Mapping[str, NodeProgress], total: int, ailments: Mapping[str, NodeAilments], can_revert: bool
 ) -> dict[str, list[Ailment]]:
     """Return by node the pods whose failure speaks against the change."""
-    ailments = {name: own for name, own in ailments.items() if name in subjects}
-    worked_before = {name: subjects[name].trial["baseline"]["pods"] for name in ailments}
-    failed_before = {name: subjects[name].trial["excused"] for name in ailments}
+    ailments = {name: own for name, own in ailments.items() if name in members}
+    worked_before = {name: members[name].trial["baseline"]["pods"] for name in ailments}
+    failed_before = {name: members[name].trial["excused"] for name in ailments}
     return grouping.by_key(hindsight.suspicious(ailments, worked_before, failed_before, total, can_revert))
 
 
-def _telling_exits(subjects: Mapping[str, OnTrial], reports: Mapping[str, Vitals]) -> dict[str, dict[str, int]]:
+def _telling_exits(members: Mapping[str, NodeProgress], reports: Mapping[str, Vitals]) -> dict[str, dict[str, int]]:
     """Return by node the exits of its units since its gate. A single exit counts only if half of the nodes have had one."""
-    exits = {name: counts for name, report in reports.items() if (counts := _new_exits(subjects[name], report))}
+    exits = {name: counts for name, report in reports.items() if (counts := _new_exits(members[name], report))}
     is_common = 2 * len(exits) >= len(reports)
     return {name: counts for name, counts in exits.items() if is_common or sum(counts.values()) > 1}
 
 
-def _new_exits(subject: OnTrial, report: Vitals) -> dict[str, int]:
-    counts = {unit: report["exits"].get(unit, 0) - subject.trial["exits"].get(unit, 0) for unit in node_health.UNITS}
+def _new_exits(member: NodeProgress, report: Vitals) -> dict[str, int]:
+    counts = {unit: report["exits"].get(unit, 0) - member.trial["exits"].get(unit, 0) for unit in node_health.UNITS}
     return {unit: count for unit, count in counts.items() if count > 0}

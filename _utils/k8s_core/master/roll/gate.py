@@ -7,7 +7,6 @@ The first observation is the baseline, which the node's trial stores.
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Protocol
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run
@@ -15,6 +14,7 @@ from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import ignores, override, some
 from k8s_core.master.roll import traffic
+from k8s_core.master.roll.polling import POLL_S, REPEAT_S
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import check, node_gate, node_health
 from k8s_core.model.nodes.check import Failed, Results
@@ -22,29 +22,15 @@ from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_gate import OF_TEST_POD, PODS, UNKNOWN, ApiReport, Baseline, Observation
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAFFIC, SANDBOX, Impact
 from k8s_core.model.nodes.node_reports import Vitals
-from k8s_core.model.nodes.trial import Trial
+from k8s_core.model.nodes.progress import NodeProgress, Wave
 from k8s_core.model.nodes.verdict import GateVerdict, judge
 from k8s_core.system import waiting
 from k8s_core.system.waiting import Deadline
 
 TEST_POD_S = 30  # the minimum time that a test pod gets to start, and the maximum while a baseline is taken
 MAX_WATCH_S = 60  # the longest that the first node is watched, so that the probes of its pods have time to fail
-POLL_S, REPEAT_S = 1, 10  # how often the nodes are observed, and how often the wait is explained
 GONE = "its Node was deleted during this run."
 CHUNK = 10  # the number of nodes whose pods fit into one response
-
-
-class OnTrial(Protocol):
-    """Is a node with the trial by which the gate judges it."""
-
-    @property
-    def name(self) -> str: ...
-
-    @property
-    def node(self) -> Node: ...
-
-    @property
-    def trial(self) -> Trial: ...
 
 
 def before_change(run: Run, members: Sequence[Node], has_test_pod: bool) -> dict[str, Observation | Failed]:
@@ -70,44 +56,39 @@ def _has_no_traffic(observation: Observation) -> bool:
 
 
 def wait(
-    run: Run,
-    subjects: Sequence[OnTrial],
-    timeout_s: float,
-    is_blocked: Callable[[str], bool] = lambda name: False,
+    run: Run, wave: Wave, timeout_s: float, is_blocked: Callable[[str], bool] = lambda name: False
 ) -> dict[str, GateVerdict]:
     """
     Wait until the nodes work as before, and return the verdict on each.
 
     If only pods are missing on a node, ``is_blocked`` is asked whether waiting for them is in vain.
     """
-    pending, verdicts = [*subjects], {subject.name: GateVerdict() for subject in subjects}
+    pending, verdicts = [*wave], {member.name: GateVerdict() for member in wave}
     deadline, is_due = Deadline(timeout_s), waiting.every(REPEAT_S)
     traffic_deadline = Deadline(run.config["worker"]["ready_timeout_s"])  # once all else works. A boot may take much longer
 
-    def is_awaited(subject: OnTrial) -> bool:
-        verdict = verdicts[subject.name]
-        has_time = bool(verdict.skips) or not (deadline.is_over() or ignores(run, "node-gate", subject.node))
-        return has_time and verdict.may_improve and not (verdict.missing == {PODS} and is_blocked(subject.name))
+    def is_awaited(member: NodeProgress) -> bool:
+        verdict = verdicts[member.name]
+        has_time = bool(verdict.skips) or not (deadline.is_over() or ignores(run, "node-gate", member.node))
+        return has_time and verdict.may_improve and not (verdict.missing == {PODS} and is_blocked(member.name))
 
-    for _ in waiting.repeatedly(POLL_S) if subjects else ():
+    for _ in waiting.repeatedly(POLL_S) if wave else ():
         verdicts |= _next_verdicts(run, pending, verdicts, deadline)
-        pending = [subject for subject in pending if is_awaited(subject)]
-        if any(verdicts[subject.name].missing - {*OF_TRAFFIC} for subject in pending):
+        pending = [member for member in pending if is_awaited(member)]
+        if any(verdicts[member.name].missing - {*OF_TRAFFIC} for member in pending):
             traffic_deadline.restart()
         if not pending or traffic_deadline.is_over():
             break
         run.stop_if_requested()
         if is_due():
             run.say(f"Waiting for {pending[0].name}: {verdicts[pending[0].name].obstacle}")
-    return {subject.name: _conclude(run, subject, verdicts[subject.name]) for subject in subjects}
+    return {member.name: _conclude(run, member, verdicts[member.name]) for member in wave}
 
 
-def _next_verdicts(
-    run: Run, subjects: Sequence[OnTrial], earlier: Mapping[str, GateVerdict], deadline: Deadline
-) -> dict[str, GateVerdict]:
+def _next_verdicts(run: Run, wave: Wave, earlier: Mapping[str, GateVerdict], deadline: Deadline) -> dict[str, GateVerdict]:
     """Observe the nodes once, and compare each with its baseline."""
-    baselines = {subject.name: subject.trial["baseline"] for subject in subjects}
-    reports = _vitals_after_boot(run, subjects, min(deadline.left_s, REPEAT_S))
+    baselines = {member.name: member.trial["baseline"] for member in wave}
+    reports = _vitals_after_boot(run, wave, min(deadline.left_s, REPEAT_S))
     testing = [name for name in baselines if _needs_test_pod(baselines[name], reports[name], earlier[name])]
     timeout_s = deadline.left_s
     if any(NEW_POD not in baselines[name]["checks"] for name in testing):  # that pod will get a sandbox, but may never run
@@ -117,20 +98,20 @@ def _next_verdicts(
     except FormulaError as exc:
         observations, error = {}, f"it cannot be checked ({exc})"
     verdicts = {}
-    for subject in subjects:
-        name = subject.name
+    for member in wave:
+        name = member.name
         if name in observations:
-            verdicts[name] = judge(baselines[name], observations[name], subject.trial["is_drained"], earlier[name])
+            verdicts[name] = judge(baselines[name], observations[name], member.trial["is_drained"], earlier[name])
         else:
             verdicts[name] = replace(earlier[name], losses={UNKNOWN: error}, unchecked={}, skips=0)
     return verdicts
 
 
-def _vitals_after_boot(run: Run, subjects: Sequence[OnTrial], timeout_s: float) -> dict[str, Vitals]:
+def _vitals_after_boot(run: Run, wave: Wave, timeout_s: float) -> dict[str, Vitals]:
     """Return the reports of the machines, once one of them is no longer booting. Until then, the API has nothing to add."""
     for _ in waiting.attempts(timeout_s, POLL_S / 2):
-        reports = vitals(run, [subject.node for subject in subjects])
-        if not all(_is_booting(subject.trial["baseline"], reports[subject.name]) for subject in subjects):
+        reports = vitals(run, [member.node for member in wave])
+        if not all(_is_booting(member.trial["baseline"], reports[member.name]) for member in wave):
             break
     return reports
 
@@ -145,36 +126,36 @@ def _needs_test_pod(before: Baseline, report: Vitals, earlier: GateVerdict) -> b
     return had_test_pod and not earlier.has_started_pod and not node_gate.lost_checks(before, report["checks"])
 
 
-def _conclude(run: Run, subject: OnTrial, verdict: GateVerdict) -> GateVerdict:
+def _conclude(run: Run, member: NodeProgress, verdict: GateVerdict) -> GateVerdict:
     """Warn about what the last verdict on a node lets pass, and note in its trial what later checks start from."""
-    name, baseline = subject.name, subject.trial["baseline"]
-    subject.trial["exits"] = verdict.exits
+    name, baseline = member.name, member.trial["baseline"]
+    member.trial["exits"] = verdict.exits
     if not verdict.losses:
         run.warnings += [f"{name}: not checked: {own} ({reason.rstrip('.')})." for own, reason in verdict.unchecked.items()]
         if verdict.restarted:
             run.warnings.append(f"{name}: the containers of {some(verdict.restarted)} were restarted.")
         # Otherwise each later check of this node would wait for the same traffic again.
         baseline["checks"] = [own for own in baseline["checks"] if own not in verdict.unchecked or own not in OF_TRAFFIC]
-    elif ignores(run, "node-gate", subject.node):
+    elif ignores(run, "node-gate", member.node):
         run.warnings.append(f"{name}: {verdict.error}. That is ignored, as requested.")
         return replace(verdict, losses={})
     return verdict
 
 
-def watch(run: Run, subjects: Sequence[OnTrial], verdicts: dict[str, GateVerdict], began: float, timeout_s: float) -> None:
-    """Check the nodes that have passed a second time, after the probes of their pods have had time to notice a failure."""
-    passed = [subject for subject in subjects if not (verdicts[subject.name].losses or ignores(run, "node-gate", subject.node))]
+def watch(run: Run, wave: Wave, began: float, timeout_s: float) -> dict[str, GateVerdict]:
+    """Check nodes that have passed a second time, once the probes of their pods have had time to notice a failure."""
+    wave = [member for member in wave if not ignores(run, "node-gate", member.node)]
     periods = [
         pod["probe_s"]
-        for subject in passed
-        for pod in subject.trial["baseline"]["pods"].values()
-        if pod["stays"] or not subject.trial["is_drained"]
+        for member in wave
+        for pod in member.trial["baseline"]["pods"].values()
+        if pod["stays"] or not member.trial["is_drained"]
     ]
-    if (seconds := began + min(max(periods, default=0), MAX_WATCH_S) - time.monotonic()) > 0:
-        names = some(subject.name for subject in passed)
-        run.say(f"Watching the pods of {names} for {seconds:.0f} s, until their probes have run.")
-        waiting.pause(seconds)
-        verdicts |= wait(run, passed, timeout_s)
+    if (seconds := began + min(max(periods, default=0), MAX_WATCH_S) - time.monotonic()) <= 0:
+        return {}
+    run.say(f"Watching the pods of {some(member.name for member in wave)} for {seconds:.0f} s, until their probes have run.")
+    waiting.pause(seconds)
+    return wait(run, wave, timeout_s)
 
 
 def vitals(run: Run, members: Sequence[Node], sends: bool = False) -> dict[str, Vitals]:

@@ -150,7 +150,8 @@ class CheckNode(WaveStep):
     def _pass_gate(self, run: Run, members: Wave, is_blocked: Callable[[str], bool]) -> None:
         began, timeout_s = time.monotonic(), self.action.timeout_s(run, self.wave)
         verdicts = gate.wait(run, members, timeout_s, is_blocked)
-        gate.watch(run, [member for member in members if member.is_canary], verdicts, began, timeout_s)
+        canaries = [member for member in members if member.is_canary and not verdicts[member.name].losses]
+        verdicts |= gate.watch(run, canaries, began, timeout_s)
         for member in members:
             member.verdict = verdicts[member.name]
 

@@ -35,11 +35,14 @@ class Pod(TypedDict):
 
 
 class WorkloadReadiness(TypedDict):
-    """Holds how many pods of a workload are ready, and how many are desired."""
+    """Holds how many pods of a StatefulSet or DaemonSet are ready, and how many are desired."""
 
     ready: int
     desired: int
     generation: int  # up to release 1.3, 0 for an owner that is not of the group ``apps``
+
+
+UNREAD = WorkloadReadiness(ready=0, desired=0, generation=0)  # for a workload that is deleted, or not of the API group apps
 
 
 class StartedPod(TypedDict):
@@ -254,19 +257,18 @@ def lost_checks(before: Baseline, errors: node_health.Errors) -> dict[str, str]:
 
 def lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterator[tuple[str, str]]:
     """Yield the key of each pod that worked before the change and no longer does, with the reason."""
-    is_rebooted = before["boot_id"] != after["node"]["boot_id"]
     for key, former in before["pods"].items():
-        pod, workload = after["pods"].get(key), former["workload"]
-        if is_drained and not former["stays"]:
-            continue
-        if pod and not (pod["is_killed"] and is_rebooted):
-            if pod["error"] or (is_rebooted and pod["containers"] == former["containers"]):
-                yield key, pod["error"] or "not started since the reboot"
-        elif former["stays"]:
-            if error := _replacement_error(workload, before, after):
-                yield key, error
-        elif error := _member_error(workload, before, after):
+        if (former["stays"] or not is_drained) and (error := _pod_error(former, after["pods"].get(key), before, after)):
             yield key, error
+
+
+def _pod_error(former: Pod, pod: Pod | None, before: Baseline, after: Observation) -> str:
+    is_rebooted = before["boot_id"] != after["node"]["boot_id"]
+    if pod is None or (pod["is_killed"] and is_rebooted):
+        judge = _replacement_error if former["stays"] else _deletion_error
+        return judge(former["workload"], before, after)
+    is_stale = is_rebooted and pod["containers"] == former["containers"]
+    return pod["error"] or ("not started since the reboot" if is_stale else "")
 
 
 def _replacement_error(daemon_set: str, before: Baseline, after: Observation) -> str:
@@ -277,26 +279,24 @@ def _replacement_error(daemon_set: str, before: Baseline, after: Observation) ->
     """
     if not daemon_set:
         return "the static pod is gone"
-    former, present = before["workloads"].get(daemon_set), after["workloads"].get(daemon_set)
+    former, present = before["workloads"].get(daemon_set, UNREAD), after["workloads"].get(daemon_set, UNREAD)
     errors = [pod["error"] for pod in after["pods"].values() if pod["workload"] == daemon_set]
-    if not (former and present) or former["generation"] != present["generation"] or not all(errors):
+    if former["generation"] != present["generation"] or not all(errors):
         return ""
     if errors:
         return errors[0]
-    return "its DaemonSet has not replaced it" if present["desired"] >= former["desired"] else ""
+    return "its DaemonSet has not replaced it" if 0 < former["desired"] <= present["desired"] else ""
 
 
-def _member_error(workload: str, before: Baseline, after: Observation) -> str:
+def _deletion_error(workload: str, before: Baseline, after: Observation) -> str:
     """
-    Return why a pod of this workload that is gone counts as lost; "" if it does not.
+    Return why a pod that is gone counts as lost; "" if it was evicted or deleted.
 
-    Only a StatefulSet deletes a killed pod at once, and only if it has no rollout of its own that would explain that. Any other
-    pod that is gone was evicted or deleted.
+    Only a StatefulSet deletes a killed pod at once. If it had a rollout of its own, that explains the deletion.
     """
-    key, former, present = drain.WorkloadKey.parse(workload), before["workloads"].get(workload), after["workloads"].get(workload)
-    if key.kind != "StatefulSet" or not (former and present):
-        return ""
+    key = drain.WorkloadKey.parse(workload)
+    former, present = before["workloads"].get(workload, UNREAD), after["workloads"].get(workload, UNREAD)
     is_steady = former["ready"] >= former["desired"] and former["generation"] == present["generation"]
-    needed = min(former["ready"], present["desired"])
-    is_short = is_steady and present["ready"] < needed
-    return f"it is gone, and {key.title} has {present['ready']} of {needed} pods ready" if is_short else ""
+    if key.kind == "StatefulSet" and is_steady and present["ready"] < present["desired"]:
+        return f"it is gone, and {key.title} has {present['ready']} of {present['desired']} pods ready"
+    return ""

@@ -10,7 +10,7 @@ from k8s_core.model.nodes.node_health import LOGS, NEW_POD, OF_TRAFFIC, POD_TRAF
 MAX_SKIPS = 2  # a node that had no room for the test pod may have it a moment later
 
 
-@dataclass
+@dataclass(frozen=True)
 class GateVerdict:
     """Holds the gate's result for one node. A node without losses has passed."""
 

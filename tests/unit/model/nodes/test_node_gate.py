@@ -104,6 +104,12 @@ def test_test_pod_without_room_is_tried_once_more():
     assert first.may_improve and not judge(before, after, False, first).may_improve
 
 
+@pytest.mark.parametrize(("replacements", "is_loss"), [([pod("DaemonSet", "2", **NOT_READY)], True), ([], False)])
+def test_daemon_set_of_another_api_group_is_judged_by_its_pod(replacements, is_loss):
+    before, after = (observation(*pods) | {"workloads": {}} for pods in ([pod("DaemonSet")], replacements))
+    assert bool(node_gate.losses(node_gate.baseline(before), after, is_drained=False)) is is_loss
+
+
 @pytest.mark.parametrize(("grace_s", "is_awaited"), [(30, True), (0, False)], ids=["unmounting", "only a finalizer is left"])
 def test_drain_waits_beyond_the_final_phase(grace_s, is_awaited):
     metadata = {"deletionTimestamp": "2027-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace_s}
