@@ -200,7 +200,7 @@ def test_removal_that_strands_a_local_volume_is_refused(cluster):
         cluster.pillar(
             {"workers": {"worker-1": None}, "worker": {"drain_timeout_s": 20}, "rollout": {"ignore": ["local-volumes"]}}
         )
-        assert "default/db-0 is Pending: 0/2 nodes are available" in run(cluster, "deploy", "remove=worker-1", status=1)
+        assert "StatefulSet default/db would have no place" in run(cluster, "deploy", "remove=worker-1", status=1)
     finally:
         cluster.kubectl("delete", "statefulset/db", "pvc/data", "pv/data")
         cluster.pillar()

@@ -8,8 +8,8 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.roll import gate, traffic
-from k8s_core.model.nodes import hindsight, node_gate, node_health
-from k8s_core.model.nodes.hindsight import Ailment, NodeAilments
+from k8s_core.model.nodes import failing_pods, node_gate, node_health
+from k8s_core.model.nodes.failing_pods import FailingPod, FailingPods
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import CHECKS, PRESSURE, Impact
 from k8s_core.model.nodes.node_reports import Vitals
@@ -22,7 +22,7 @@ class Doubt:
     """Holds what seems to have got worse on a node."""
 
     checks: list[str] = field(default_factory=list)
-    pods: list[Ailment] = field(default_factory=list)
+    pods: list[FailingPod] = field(default_factory=list)
     exits: dict[str, int] = field(default_factory=dict)  # by unit, how often systemd has had to restart it since the gate
 
 
@@ -31,7 +31,7 @@ def find(
     members: Mapping[str, NodeProgress],
     asked: Sequence[Node],
     total: int,
-    ailments: Mapping[str, NodeAilments],
+    failing: Mapping[str, FailingPods],
     can_revert: bool,
 ) -> dict[str, Doubt]:
     """
@@ -44,7 +44,7 @@ def find(
     checks = {name: _lost_checks(member, reports.get(name)) for name, member in members.items()}
     if 2 * sum(PRESSURE in own for own in checks.values()) < total:  # some node of many is always short of memory
         checks = {name: [check for check in own if check != PRESSURE] for name, own in checks.items()}
-    pods, exits = _failing_pods(members, total, ailments, can_revert), _telling_exits(members, reports)
+    pods, exits = _failing_pods(members, total, failing, can_revert), _telling_exits(members, reports)
     doubts = {name: Doubt(checks[name], pods.get(name, []), exits.get(name, {})) for name in members}
     return {name: doubt for name, doubt in doubts.items() if doubt != Doubt()}
 
@@ -67,13 +67,13 @@ def _lost_checks(member: NodeProgress, report: Vitals | None) -> list[str]:
 
 
 def _failing_pods(
-    members: Mapping[str, NodeProgress], total: int, ailments: Mapping[str, NodeAilments], can_revert: bool
-) -> dict[str, list[Ailment]]:
+    members: Mapping[str, NodeProgress], total: int, failing: Mapping[str, FailingPods], can_revert: bool
+) -> dict[str, list[FailingPod]]:
     """Return by node the pods whose failure speaks against the change."""
-    ailments = {name: own for name, own in ailments.items() if name in members}
-    worked_before = {name: members[name].trial["baseline"]["pods"] for name in ailments}
-    failed_before = {name: members[name].trial["excused"] for name in ailments}
-    return grouping.by_key(hindsight.suspicious(ailments, worked_before, failed_before, total, can_revert))
+    failing = {name: own for name, own in failing.items() if name in members}
+    worked_before = {name: members[name].trial["baseline"]["pods"] for name in failing}
+    failed_before = {name: members[name].trial["excused"] for name in failing}
+    return grouping.by_key(failing_pods.suspicious(failing, worked_before, failed_before, total, can_revert))
 
 
 def _telling_exits(members: Mapping[str, NodeProgress], reports: Mapping[str, Vitals]) -> dict[str, dict[str, int]]:

@@ -118,10 +118,10 @@ class CheckRollback(WaveStep):
 
     def _compare(self, run: Run, members: Wave) -> None:
         changed = [member.name for member in self.roll.members if member.state in (NodeState.ACTIVE, NodeState.DONE)]
-        ailments = planning.ask(run, planning.order(run, self.action, ()) | {"reads_pods": True}, changed)["ailments"]
-        for member in (member for member in members if member.name in ailments):
+        failing = planning.ask(run, planning.order(run, self.action, ()) | {"reads_pods": True}, changed)["failing"]
+        for member in (member for member in members if member.name in failing):
             failure = _failure(member)
-            pods = [pod for pod in ailments[member.name]["pods"] if pod["key"] in failure.verdict.lost]
+            pods = [pod for pod in failing[member.name]["pods"] if pod["key"] in failure.verdict.lost]
             failure.subjects -= {pod["owner"] for pod in pods if pod["fails_elsewhere"]}
             failure.works_elsewhere = any(pod["works_elsewhere"] for pod in pods)
 

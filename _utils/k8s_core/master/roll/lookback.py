@@ -13,7 +13,7 @@ from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import decision, node_gate
 from k8s_core.model.nodes.drain import WorkloadKey
-from k8s_core.model.nodes.hindsight import Ailment
+from k8s_core.model.nodes.failing_pods import FailingPod
 from k8s_core.model.nodes.node_health import PRESSURE
 from k8s_core.model.nodes.outlook import Outlook
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeState, Retry, RollbackState
@@ -94,9 +94,9 @@ def _doubts(run: Run, roll: Roll, outlook: Outlook) -> dict[str, Doubt]:
     numbers = [member.wave for member in changed]
     ends, is_over = (min(numbers), max(numbers)), not roll.having(NodeState.WAITING)
     asked = [member for member in changed if is_over or member.wave in ends]
-    notable = {*outlook["nodes"], *outlook["ailments"], *(member.name for member in asked)}
+    notable = {*outlook["nodes"], *outlook["failing"], *(member.name for member in asked)}
     members = {member.name: member for member in changed if member.name in notable}
-    return doubts.find(run, members, [member.node for member in asked], len(changed), outlook["ailments"], roll.action.can_revert)
+    return doubts.find(run, members, [member.node for member in asked], len(changed), outlook["failing"], roll.action.can_revert)
 
 
 @dataclass(frozen=True)
@@ -151,7 +151,7 @@ class LookBack(WaveStep):
             trials.close(run, member, looks_back=True)
 
 
-def _as_working(pod: Ailment) -> node_gate.Pod:
+def _as_working(pod: FailingPod) -> node_gate.Pod:
     """Return a pod as a baseline would have it, so that the gate waits for it."""
     return {
         "name": pod["name"], "workload": pod["owner"], "stays": WorkloadKey.parse(pod["owner"]).kind == "DaemonSet",

@@ -16,7 +16,7 @@ from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.sections import Override
 from k8s_core.model.nodes import node_health, outlook
-from k8s_core.model.nodes.census import Census
+from k8s_core.model.nodes.cluster_state import ClusterState
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.outlook import Outlook
@@ -121,7 +121,7 @@ def ask(run: Run, wanted: WaveOrder, changed: Collection[str] = (), is_whole: bo
             if not run.request.is_preview:
                 raise
             run.warnings.append(f"The preview knows nothing of the workloads: {exc or 'the controllers lack this version'}")
-    return outlook.of_census(Census((), (), (), (), time.time()), wanted, ()) | {"gone": []}
+    return outlook.of_cluster(ClusterState((), (), (), (), time.time()), wanted, ()) | {"gone": []}
 
 
 def blocked(run: Run, action: Action, forecast: Forecast) -> dict[str, str]:

@@ -1,18 +1,21 @@
 """This module finds what keeps a node from being drained, and what a drain does to the workloads on it."""
 
 import collections
-import itertools
-from collections.abc import Collection, Iterator, Mapping
+import enum
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, TypedDict
+from typing import Literal, NamedTuple, TypedDict
 
-from k8s_core.model.nodes.census import Budget, Replicas, Site, Tenant
+from k8s_core.model.config.derive import workers
+from k8s_core.model.nodes import displacement, drain
+from k8s_core.model.nodes.cluster_state import Budget, NodeInfo, PodInfo, Workload
 from k8s_core.model.nodes.drain import WorkloadKey
-from k8s_core.model.nodes.seating import Rooms, Seating
-from k8s_core.model.util import messages
+from k8s_core.model.nodes.scheduling import NodeIndex, Placement
+from k8s_core.model.util import grouping, messages
 
 BlockerKind = Literal["budget", "unmanaged-pod", "last-worker", "no-room", "single-replica", "degraded"]
 MAX_NAMES = 5
+CORDON = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule", "value": ""}
 
 
 class Blocker(TypedDict):
@@ -25,18 +28,37 @@ class Blocker(TypedDict):
     blocks: bool  # the node is set aside unless this changes. Otherwise it is drained
 
 
-Group = Budget | Replicas | str  # what limits evictions. A text stands for the operators that guard a namespace's pods
+class Fate(enum.Enum):
+    """Says what becomes of an evicted pod."""
+
+    MOVES = enum.auto()
+    WAITS = enum.auto()  # for its node
+    HAS_NO_PLACE = enum.auto()  # it can neither move nor return
+
+
+class PodForecast(NamedTuple):
+    """Holds the fate of one pod, and the reason why it does not move."""
+
+    fate: Fate
+    reason: str = ""
+    is_guess: bool = False  # the scheduler may know better, so this never blocks a drain
+    lacks_peers: bool = False  # other nodes would suit it, but none of them takes pods
+
+
+Group = Budget | Workload | str  # what limits evictions. A text stands for the pods of a namespace that an operator looks after
 
 
 @dataclass
-class Toll:
+class Disruption:
     """Holds what the drain of one node takes from the workloads."""
 
-    demand: Mapping[Group, int]  # its ready pods
-    pods: list[Tenant] = field(default_factory=list)  # those that need a place elsewhere, and have one
-    waiting: Mapping[Replicas, int] = field(default_factory=dict)  # those that have to wait for this node
+    taken: Mapping[Group, int]  # its ready pods
+    pods: Mapping[PodInfo, PodForecast] = field(default_factory=dict)  # those that their workloads will replace
     blockers: list[Blocker] = field(default_factory=list)
     is_slow: bool = False  # the drain has to wait for something that may pass
+
+    def having(self, fate: Fate) -> list[PodInfo]:
+        return [pod for pod, forecast in self.pods.items() if forecast.fate is fate]
 
 
 def allowed(group: Group, is_now: bool) -> int:
@@ -44,39 +66,88 @@ def allowed(group: Group, is_now: bool) -> int:
     return 1 if isinstance(group, str) else group.allowed if is_now else group.usual
 
 
-def toll(site: Site, rooms: Rooms, ignored: Collection[str], leaving: Collection[str]) -> Toll:
+def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str]) -> Disruption:
     """Return what the drain of a node would take if it went alone. ``ignored`` has the overrides that apply to the node."""
-    movable = site.movable
-    result = Toll(collections.Counter(group for pod in movable if not pod.error for group in _groups(pod)))
+    movable = [pod for pod in node.pods if not pod.stays]
+    taken = collections.Counter(group for pod in movable if not pod.error for group in _groups(pod))
     if "drain" in ignored:
-        return result
-    replicas = [pod for pod in movable if pod.workload]
-    homeless = dict.fromkeys(Seating(rooms).unseated(site, replicas))
-    result.pods = [pod for pod in replicas if pod not in homeless]
-    result.waiting = collections.Counter(pod.workload for pod in homeless if pod.workload and not pod.error)
+        return Disruption(taken)
+    workloads = grouping.by_key((pod.workload, pod) for pod in movable if pod.workload and not pod.is_down)
+    forecasts = _forecasts(node, workloads, index)
     unmanaged = [pod for pod in movable if not pod.owner and "unmanaged-pods" not in ignored]
-    result.is_slow = bool(unmanaged) or any(own.is_never or own.is_exhausted for pod in movable for own in _refusing(pod))
-    found = itertools.chain(
-        _of_budgets(site, movable, homeless),
-        (_unmanaged(site, pod) for pod in unmanaged),
-        _of_spreading(site, replicas, result.demand),
-        (_without_room(site, pod, result, rooms, ignored, leaving) for pod in homeless if not pod.error),
-        _of_replicas(site, replicas),
-    )
-    distinct = [*{(blocker["kind"], blocker["subject"]): blocker for blocker in found}.values()]
-    result.blockers = [blocker for blocker in distinct if blocker["blocks"]] or distinct  # nobody feels a drain that is blocked
-    return result
+    overdrawn = [*_of_waiting_pods(node, forecasts)]
+    found = [*_of_budgets(node, movable), *overdrawn, *(_unmanaged(node, pod) for pod in unmanaged)]
+    for workload, pods in workloads.items():
+        left = [forecasts[pod] for pod in pods if forecasts[pod].fate is not Fate.MOVES]
+        found += _of_placement(node, workload, left, "last-worker" in ignored)
+        found += _of_replicas(node, workload, pods, sum(not own.is_guess for own in left), "workloads" in ignored)
+    found = [blocker for blocker in found if blocker["blocks"]] or found  # nobody feels a drain that is blocked
+    distinct = {(blocker["kind"], blocker["subject"]): blocker for blocker in found}
+    is_refused = any(budget.is_never or budget.is_exhausted for pod in movable for budget in _refusing(pod))
+    return Disruption(taken, forecasts, [*distinct.values()], is_slow=bool(unmanaged or overdrawn) or is_refused)
 
 
-def _groups(pod: Tenant) -> Iterator[Group]:
+def _forecasts(node: NodeInfo, workloads: Mapping[Workload, Sequence[PodInfo]], index: NodeIndex) -> dict[PodInfo, PodForecast]:
+    """Return the forecast of each pod. Each step takes the pods that the earlier ones would still let move."""
+    forecasts = {pod: _by_constraint(node, pod, index) for pods in workloads.values() for pod in pods}
+    for workload in (workload for workload in workloads if workload.spreads):
+        pods = [pod for pod in workloads[workload] if forecasts[pod].fate is Fate.MOVES]
+        forecasts |= _by_spread(node, workload, pods, index) if pods else {}
+    for pod in Placement(index).without_room(node, [pod for pod in forecasts if forecasts[pod].fate is Fate.MOVES]):
+        forecasts[pod] = PodForecast(Fate.WAITS, "no other node seems to have room", is_guess=True)
+    return forecasts
+
+
+def _by_constraint(node: NodeInfo, pod: PodInfo, index: NodeIndex) -> PodForecast:
+    """Return the forecast that follows from the labels, the taints and the state of the nodes."""
+    eligible = index.eligible(pod.demand.constraint)
+    others = [other.name for other in eligible[: MAX_NAMES + 2] if other is not node]
+    if others and others[0] in index.usable:
+        if pod.has_claims:
+            return PodForecast(Fate.WAITS, "it is not known which other node has the devices that they claim", is_guess=True)
+        return PodForecast(Fate.MOVES)
+    reason = "selector, tolerations or volumes allow no other node"
+    if others:
+        names = messages.some(others, MAX_NAMES, len(eligible) - 1 if others[MAX_NAMES:] else 0)
+        reason = f"the others are cordoned or do not work: {names}"
+    if obstacle := _obstacle_to_return(node, pod, index):
+        return PodForecast(Fate.HAS_NO_PLACE, f"{obstacle}, and {reason}")
+    return PodForecast(Fate.WAITS, reason, lacks_peers=bool(others))
+
+
+def _obstacle_to_return(node: NodeInfo, pod: PodInfo, index: NodeIndex) -> str:
+    """Return why the scheduler would not put a pod on its own node again; "" if it would."""
+    constraint = index.constraints[pod.demand.constraint]
+    if node.name in index.leaving:
+        return "this node is being removed"
+    if node.summary["cordon"] == "operator" and not displacement.tolerates(constraint.tolerations, CORDON):
+        return "you have cordoned this node"
+    if not displacement.admits(node.name, node.summary, constraint):
+        return "this node's labels or taints no longer allow them"
+    return ""
+
+
+def _by_spread(node: NodeInfo, workload: Workload, pods: Sequence[PodInfo], index: NodeIndex) -> dict[PodInfo, PodForecast]:
+    """Return the forecasts of the pods that a strict spread keeps from moving."""
+    counts = [index.held_by_spread(node, workload, pods, spread) for spread in workload.spreads]
+    selector = workload.spreads[counts.index(max(counts))].get("labelSelector")
+    # Only the workload's own pods were counted. A budget with the same selector shows that the scheduler counts no others.
+    is_certain = any(budget.selector == selector and budget.pods == workload.total for budget in pods[0].budgets)
+    reason = "they have to be spread evenly, and the scheduler counts a cordoned node for that"
+    return dict.fromkeys(pods[: max(counts)], PodForecast(Fate.WAITS, reason, is_guess=not is_certain))
+
+
+def _groups(pod: PodInfo) -> Iterator[Group]:
     yield from pod.budgets
     if pod.workload and (not pod.budgets or len(pod.workload.budgets) > 1):  # no budget then covers the whole workload
         yield pod.workload
-    if _is_guarded(pod) and any(budget.is_never for budget in pod.budgets):
+    # Each virtual machine has an owner of its own, so nothing tells which of them stand in for each other.
+    is_lone_machine = pod.is_machine and pod.workload and pod.workload.total == 1
+    if is_lone_machine or (_is_guarded(pod) and any(budget.is_never for budget in pod.budgets)):
         yield pod.name.partition("/")[0]
 
 
-def _is_guarded(pod: Tenant) -> bool:
+def _is_guarded(pod: PodInfo) -> bool:
     """
     Tell whether a Kubernetes operator may change a pod's budget once its node is cordoned, as Longhorn and CloudNativePG do.
 
@@ -88,77 +159,86 @@ def _is_guarded(pod: Tenant) -> bool:
     return not is_built_in or pod.budgets[0].has_owner or bool(pod.workload and len(pod.workload.budgets) > 1)
 
 
-def _refusing(pod: Tenant) -> list[Budget]:
+def _refusing(pod: PodInfo) -> list[Budget]:
     """Return the budgets that forbid the eviction of a pod just now."""
     return [] if pod.is_pending else [own for own in pod.budgets if not (own.allowed or (pod.error and own.spares_unready))]
 
 
-def _of_budgets(site: Site, pods: Collection[Tenant], homeless: Collection[Tenant]) -> Iterator[Blocker]:
+def _of_budgets(node: NodeInfo, pods: Collection[PodInfo]) -> Iterator[Blocker]:
+    """Yield the budgets that allow not even the first eviction."""
     for pod in (pod for pod in pods if pod.budgets and not pod.is_pending):
-        budget, said = pod.budgets[0], ""
+        budget = pod.budgets[0]
+        is_stuck = _refusing(pod) and (budget.is_never or budget.fault)
         if len(pod.budgets) > 1:
             said = f"the budgets {', '.join(own.name for own in pod.budgets)} overlap, so the API evicts none of their pods"
-        elif _refusing(pod) and (budget.is_never or budget.fault):
-            if _is_guarded(pod) or not pod.is_service:
-                said = f"the budget {budget.name} allows no eviction now, so the drain waits for its pod or its operator"
-                yield _blocker(site, "budget", budget.name, said, blocks=False)
-                continue
+            yield _blocker(node, "budget", budget.name, said)
+        elif is_stuck and (_is_guarded(pod) or not pod.is_service):
+            said = f"the budget {budget.name} allows no eviction now, so the drain waits for its pod or its operator"
+            yield _blocker(node, "budget", budget.name, said, blocks=False)
+        elif is_stuck:
             verdict = "never allows an eviction" if budget.is_never else f"allows no eviction {budget.fault}"
-            said = f"the budget {budget.name} {verdict}"
-        if said:
-            yield _blocker(site, "budget", budget.name, said)
-    stuck = collections.Counter(budget for pod in homeless if not (pod.error or _is_guarded(pod)) for budget in pod.budgets)
-    for budget, count in stuck.items():
-        if 0 < budget.allowed < count:
-            said = f"the budget {budget.name} allows fewer evictions than it has pods here that fit on no other node"
-            yield _blocker(site, "budget", budget.name, said)
+            yield _blocker(node, "budget", budget.name, f"the budget {budget.name} {verdict}")
 
 
-def _unmanaged(site: Site, pod: Tenant) -> Blocker:
+def _of_waiting_pods(node: NodeInfo, forecasts: Mapping[PodInfo, PodForecast]) -> Iterator[Blocker]:
+    """Yield the budgets that the pods which do not move would use up before the node is empty."""
+    pods = (pod for pod, own in forecasts.items() if own.fate is not Fate.MOVES and not (pod.error or _is_guarded(pod)))
+    for budget, left in grouping.by_key((budget, forecasts[pod]) for pod in pods for budget in pod.budgets).items():
+        if budget.usual and len(left) > max(budget.allowed, 1):
+            is_certain = sum(not own.is_guess for own in left) > budget.usual
+            said = (
+                f"the budget {budget.name} allows fewer evictions than the {len(left)} pods here that "
+                f"{'cannot' if is_certain else 'may not be able to'} move, as {left[0].reason}"
+            )
+            yield _blocker(node, "budget", budget.name, said, blocks=is_certain)
+
+
+def _unmanaged(node: NodeInfo, pod: PodInfo) -> Blocker:
     ending = "so nothing would recreate it" if pod.is_service else "so the drain waits for it to end"
-    return _blocker(site, "unmanaged-pod", pod.name, f"the pod {pod.name} has no owner, {ending}", pod.is_service)
+    return _blocker(node, "unmanaged-pod", pod.name, f"the pod {pod.name} has no owner, {ending}", pod.is_service)
 
 
-def _without_room(
-    site: Site, pod: Tenant, own: Toll, rooms: Rooms, ignored: Collection[str], leaving: Collection[str]
-) -> Blocker:
-    assert pod.workload
-    subject, title = _named(pod.workload)
-    others = (other for other in rooms.eligible(pod.shape) if other is not site and other.name not in leaving)
-    first = [*itertools.islice(others, MAX_NAMES + 1)]
-    if first and not rooms.is_usable(first[0]) and "last-worker" not in ignored:
-        names = messages.some([other.name for other in first], MAX_NAMES, len(rooms.eligible(pod.shape)) - 1 if first[1:] else 0)
-        said = f"it is the last worker that can run {title}, as the others are cordoned or do not work: {names}"
-        return _blocker(site, "last-worker", subject, said)
-    reason = "no other node has room" if first else "selector, tolerations or volumes allow no other node"
-    outcome = "stay Pending" if site.name in leaving else "wait for this node"
-    said = f"{own.waiting[pod.workload]} of {pod.workload.total} pods of {title} will {outcome}, as {reason}"
-    return _blocker(site, "no-room", subject, said, blocks=False)
+def _of_placement(node: NodeInfo, workload: Workload, left: Sequence[PodForecast], is_overridden: bool) -> Iterator[Blocker]:
+    """Yield what becomes of the pods of a workload that do not move."""
+    if not left:
+        return
+    subject, title = _named(workload)
+    is_worker = workers.CONTROL_PLANE_TAINT not in node.summary["taints"]
+    if placeless := [own for own in left if own.fate is Fate.HAS_NO_PLACE]:
+        said = f"{len(placeless)} of {workload.total} pods of {title} would have no place, as {placeless[0].reason}"
+        yield _blocker(node, "last-worker", subject, said, blocks=not is_overridden)
+    elif is_worker and not is_overridden and (alone := [own for own in left if own.lacks_peers]):
+        yield _blocker(node, "last-worker", subject, f"it is the last worker that can run {title}, as {alone[0].reason}")
+    else:
+        outcome = "may stay Pending" if any(own.is_guess for own in left) else "will wait for this node"
+        said = f"{len(left)} of {workload.total} pods of {title} {outcome}, as {left[0].reason}"
+        yield _blocker(node, "no-room", subject, said, blocks=False)
 
 
-def _of_spreading(site: Site, pods: Collection[Tenant], demand: Mapping[Group, int]) -> Iterator[Blocker]:
-    for workload in (pod.workload for pod in pods if pod.workload and pod.is_spread):
-        if (count := demand.get(workload, 0)) > workload.allowed:
-            subject, title = _named(workload)
-            said = f"{count} of {workload.total} pods of {title} may wait for this node, as they have to be spread evenly"
-            yield _blocker(site, "no-room", subject, said, blocks=False)
-
-
-def _of_replicas(site: Site, pods: Collection[Tenant]) -> Iterator[Blocker]:
-    for workload in (pod.workload for pod in pods if pod.workload and not (pod.error or _is_guarded(pod))):
+def _of_replicas(
+    node: NodeInfo, workload: Workload, pods: Sequence[PodInfo], waiting: int, is_overridden: bool
+) -> Iterator[Blocker]:
+    """Yield what it means for a workload to lose these pods. Those that are not ``waiting`` leave one after another."""
+    if all(pod.error or _is_guarded(pod) for pod in pods):
+        return
+    counts = workload.settled
+    is_degraded = workload.is_stateful and counts.down > 0 and workload.budgets == {()}
+    is_fatal = is_degraded and not drain.survives(counts, min(waiting + 1, len(pods)))
+    if counts.ready == 1:
         subject, title = _named(workload)
-        if workload.total - workload.down == 1:
-            said = f"{title} has one {'working ' if workload.down else ''}replica, and is down until that is ready again"
-            yield _blocker(site, "single-replica", subject, said, blocks=False)
-        elif workload.down and workload.is_stateful and workload.budgets == {()}:
-            said = f"{title} has no budget, already lacks {workload.down} of {workload.total} members, and loses one more"
-            yield _blocker(site, "degraded", subject, said, blocks=False)
+        said = f"{title} has one {'working ' if counts.down else ''}replica, and is down until that is ready again"
+        yield _blocker(node, "single-replica", subject, said, blocks=is_fatal and not is_overridden)
+    elif is_degraded:
+        subject, title = _named(workload)
+        outcome = "would be left without a majority" if is_fatal else "loses another one"
+        said = f"{title} has no budget, already lacks {counts.down} of {counts.wanted} members, and {outcome}"
+        yield _blocker(node, "degraded", subject, said, blocks=is_fatal and not is_overridden)
 
 
-def _named(workload: Replicas) -> tuple[str, str]:
-    namespace, kind, name = WorkloadKey.parse(workload.key)
-    return f"{namespace}/{name}", f"{kind} {namespace}/{name}"
+def _named(workload: Workload) -> tuple[str, str]:
+    key = WorkloadKey.parse(workload.key)
+    return f"{key.namespace}/{key.name}", key.title
 
 
-def _blocker(site: Site, kind: BlockerKind, subject: str, said: str, blocks: bool = True) -> Blocker:
-    return {"node": site.name, "kind": kind, "subject": subject, "said": said, "blocks": blocks}
+def _blocker(node: NodeInfo, kind: BlockerKind, subject: str, said: str, blocks: bool = True) -> Blocker:
+    return {"node": node.name, "kind": kind, "subject": subject, "said": said, "blocks": blocks}

@@ -7,7 +7,7 @@ Stopping is cheap and going on is not, so a doubt stops the roll. Rolling other 
 import enum
 from collections.abc import Collection
 
-from k8s_core.model.nodes import hindsight
+from k8s_core.model.nodes import failing_pods
 from k8s_core.model.nodes.node_gate import PODS
 from k8s_core.model.nodes.node_health import PRESSURE
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeState, Retry, RollbackState
@@ -87,7 +87,7 @@ def _is_of_tenant(progress: NodeProgress, failure: Failure) -> bool:
         return False
     pods = progress.trial["baseline"]["pods"]
     owners = [pods[key]["workload"] or key for key in failure.verdict.lost if key in pods]
-    return not (_has_helped(failure) or hindsight.is_widespread(owners, len(pods)))
+    return not (_has_helped(failure) or failing_pods.is_widespread(owners, len(pods)))
 
 
 def _may_be_chance(progress: NodeProgress, failure: Failure, nodes: Collection[NodeProgress]) -> bool:

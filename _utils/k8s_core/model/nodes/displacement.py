@@ -2,11 +2,12 @@
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election
-from k8s_core.model.nodes import drain
+from k8s_core.model.nodes import drain, node_reports
+from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util import messages
 from k8s_core.model.util.units import FACTORS
 
@@ -21,6 +22,7 @@ FLAGS = {
 SIGNALS = {"memory": "memory.available", "ephemeral-storage": "nodefs.available"}
 DEFAULT_EVICTION, DEFAULT_PODS = {"memory.available": "100Mi", "nodefs.available": "10%"}, 110
 QUANTITY = re.compile(r"(\d*\.?\d+(?:[eE][+-]?\d+)?)([a-zA-Z%]*)")
+INTEGER = re.compile(r"[+-]?[0-9]+")
 
 
 class Limits(TypedDict, total=False):
@@ -31,6 +33,14 @@ class Limits(TypedDict, total=False):
     labels: dict[str, str | None]  # changes, None for a removal
     restarts: bool  # the kubelet, which then ends all pods that do not fit the labels; by default, it does if ``labels`` is given
     daemons: bool  # the pods of DaemonSets count
+
+
+class Constraint(NamedTuple):
+    """Holds what a pod demands of a node's labels and taints."""
+
+    selector: Mapping[str, str]
+    affinities: Sequence[Mapping[str, Any]]  # node selectors that all have to match: the pod's own, and those of its volumes
+    tolerations: Sequence[Mapping[str, Any]]
 
 
 def settings(texts: Mapping[str, str]) -> dict[str, Any]:
@@ -140,15 +150,31 @@ def _requested(spec: Mapping[str, Any], resource: str) -> float:
     return (request(spec) or containers) + quantity(spec.get("overhead", {}).get(resource))
 
 
-def affinity_of(spec: Mapping[str, Any]) -> Mapping[str, Any]:
+def _affinity_of(spec: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the node affinity that a pod requires; {} if it has none."""
     affinity: Mapping[str, Mapping[str, Any]] = spec.get("affinity", {}).get("nodeAffinity", {})
     return affinity.get("requiredDuringSchedulingIgnoredDuringExecution", {})
 
 
+def constraint_of(spec: Mapping[str, Any], volumes: Sequence[Mapping[str, Any]]) -> Constraint:
+    """Return the constraint of a pod. ``volumes`` has the specification of each PersistentVolume that it claims."""
+    affinities = [_affinity_of(spec), *(volume.get("nodeAffinity", {}).get("required") for volume in volumes)]
+    return Constraint(spec.get("nodeSelector", {}), [*filter(None, affinities)], spec.get("tolerations", ()))
+
+
+def admits(name: str, node: NodeObject, constraint: Constraint) -> bool:
+    """Tell whether a node's labels and lasting taints allow a new pod."""
+    labels, taints = node["labels"], map(node_schema.taint_object, node_reports.dedication(node))
+    return (
+        constraint.selector.items() <= labels.items()
+        and all(fits(affinity, labels, name) for affinity in constraint.affinities)
+        and all(tolerates(constraint.tolerations, taint) for taint in taints)
+    )
+
+
 def _selects(spec: Mapping[str, Any], labels: Mapping[str, str | None]) -> bool:
     """Tell whether a Node with these labels satisfies a pod's node selector and required node affinity."""
-    return spec.get("nodeSelector", {}).items() <= labels.items() and fits(affinity_of(spec), labels)
+    return spec.get("nodeSelector", {}).items() <= labels.items() and fits(_affinity_of(spec), labels)
 
 
 def matches(selector: Mapping[str, Any], labels: Mapping[str, str | None]) -> bool:
@@ -166,16 +192,24 @@ def fits(selector: Mapping[str, Any], labels: Mapping[str, str | None], name: st
 
 
 def _holds(expression: Mapping[str, Any], facts: Mapping[str, str | None]) -> bool:
-    value, values = facts.get(expression["key"]), expression.get("values", ())
-    results = {"In": value in values, "NotIn": value not in values, "DoesNotExist": value is None}
-    return results.get(expression["operator"], value is not None)
+    return _compare(facts.get(expression["key"]), expression["operator"], expression.get("values", ()))
+
+
+def _compare(value: str | None, operator: str, values: Sequence[str]) -> bool:
+    """Apply an operator of a selector or a toleration to the value of a label or a taint."""
+    if operator in ("Gt", "Lt"):
+        if not (value and INTEGER.fullmatch(value) and len(values) == 1 and INTEGER.fullmatch(values[0])):
+            return False
+        return int(value) > int(values[0]) if operator == "Gt" else int(value) < int(values[0])
+    results = {"In": value in values, "Equal": value in values, "NotIn": value not in values, "DoesNotExist": value is None}
+    return results.get(operator, value is not None)
 
 
 def tolerates(tolerations: Sequence[Mapping[str, Any]], taint: Mapping[str, str]) -> bool:
     return any(
         toleration.get("key", taint["key"]) == taint["key"]
         and toleration.get("effect", taint["effect"]) == taint["effect"]
-        and (toleration.get("operator") == "Exists" or toleration.get("value", "") == taint["value"])
+        and _compare(taint["value"], toleration.get("operator", "Equal"), [toleration.get("value", "")])
         for toleration in tolerations
     )
 

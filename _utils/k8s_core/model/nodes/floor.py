@@ -3,8 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from k8s_core.model.config import node_schema
-from k8s_core.model.nodes import debts, displacement, drain, node_gate, node_reports
+from k8s_core.model.nodes import debts, displacement, drain, node_gate
 from k8s_core.model.nodes.debts import Debt, Wish
 from k8s_core.model.nodes.drain import LASTING_S, Counts, Pod
 from k8s_core.model.nodes.node_reports import NodeObject
@@ -29,7 +28,7 @@ def count(key: str, pods: Sequence[Pod], wish: Wish, debt: Debt | None, now: flo
         wanted = max(wanted, len(members), owed)
     absent = wanted - len(members)  # below 0 in a rollout, whose additional pods may fail without a loss
     is_refused = wish.refused_since is not None and now - wish.refused_since > LASTING_S
-    down = sum(_is_down(pod, now) for pod in members) + (absent if absent < 0 or is_refused else 0)
+    down = sum(is_down(pod, now) for pod in members) + (absent if absent < 0 or is_refused else 0)
     return Counts(is_stateful, wanted, ready, down=max(min(down, wanted - max(ready, owed)), 0))
 
 
@@ -39,7 +38,7 @@ def with_waiting(counts: Counts, pods: Sequence[Pod], debt: Debt | None, now: fl
 
     The pods that count as down are the oldest that fail, and are no replacements.
     """
-    failing = sorted((pod for pod in pods if _is_down(pod, now)), key=lambda pod: pod["metadata"].get("creationTimestamp", ""))
+    failing = sorted((pod for pod in pods if is_down(pod, now)), key=lambda pod: pod["metadata"].get("creationTimestamp", ""))
     unplaced = [pod for pod in pods if drain.is_unschedulable(pod) and pod not in failing[: counts.down]]
     lost = (min(debt["ready"], counts.wanted) if debt else counts.wanted - counts.down) - counts.ready
     return counts._replace(waiting=min(sum(map(waits, unplaced)), lost)) if lost > 0 else counts
@@ -48,21 +47,11 @@ def with_waiting(counts: Counts, pods: Sequence[Pod], debt: Debt | None, now: fl
 def waits_only_for(name: str, pod: Pod, volumes: Sequence[Mapping[str, Any]], nodes: Mapping[str, NodeObject]) -> bool:
     """Tell whether, of all the nodes that drains have cordoned, just this one could take a pod with these volumes."""
     cordoned = [other for other, node in nodes.items() if other == name or node["cordon"] == "formula"]
-    return [other for other in cordoned if _admits(other, nodes[other], pod, volumes)] == [name]
+    constraint = displacement.constraint_of(pod["spec"], volumes)
+    return [other for other in cordoned if displacement.admits(other, nodes[other], constraint)] == [name]
 
 
-def _admits(name: str, node: NodeObject, pod: Pod, volumes: Sequence[Mapping[str, Any]]) -> bool:
-    spec, labels = pod["spec"], node["labels"]
-    affinities = [displacement.affinity_of(spec), *(volume.get("nodeAffinity", {}).get("required", {}) for volume in volumes)]
-    taints = map(node_schema.taint_object, node_reports.dedication(node))
-    return (
-        spec.get("nodeSelector", {}).items() <= labels.items()
-        and all(displacement.fits(affinity, labels, name) for affinity in affinities)
-        and all(displacement.tolerates(spec.get("tolerations", ()), taint) for taint in taints)
-    )
-
-
-def _is_down(pod: Pod, now: float) -> bool:
+def is_down(pod: Pod, now: float) -> bool:
     """Tell whether a pod has not been ready for so long that nobody should wait for it."""
     if debts.serves(pod):
         return False

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Literal, TypedDict
 
 from k8s_core.model.nodes import blockers, node_health, node_reports
-from k8s_core.model.nodes.blockers import Blocker, Group, Toll
-from k8s_core.model.nodes.census import Census, Site
+from k8s_core.model.nodes.blockers import Blocker, Disruption, Fate, Group
+from k8s_core.model.nodes.cluster_state import ClusterState, NodeInfo
 from k8s_core.model.nodes.node_health import Impact
-from k8s_core.model.nodes.seating import Rooms, Seating
+from k8s_core.model.nodes.scheduling import NodeIndex, Placement
 from k8s_core.model.util import grouping
 
 LATE = 100  # is added to the rank of the nodes whose drain may have to wait, so that they hold up no other
@@ -51,13 +51,13 @@ class Forecast(TypedDict):
     floors: dict[str, Any]
 
 
-def plan(census: Census, order: WaveOrder, only_next: bool = False) -> Forecast:
+def plan(cluster: ClusterState, order: WaveOrder, only_next: bool = False) -> Forecast:
     """Return the waves of a roll. With ``only_next``, no more candidates are examined than the next wave needs."""
-    planner = _Planner(census, order)
+    planner = _Planner(cluster, order)
     waves = [*itertools.islice(planner.waves(), 1 if only_next else None)]
     first = waves[0] if waves else []
     names = [candidate["name"] for candidate in order["candidates"]]
-    found = [blocker for name in names if name in planner.tolls for blocker in planner.tolls[name].blockers]
+    found = [blocker for name in names if name in planner.disruptions for blocker in planner.disruptions[name].blockers]
     if only_next:
         found = [own for own in found if own["blocks"] and (own["node"] in planner.blocked or own["node"] in first)]
     return {
@@ -65,23 +65,28 @@ def plan(census: Census, order: WaveOrder, only_next: bool = False) -> Forecast:
         "blockers": found,
         "proves": not planner.proofs.isdisjoint(first),
         "late": [name for name in names if name in planner.late],
-        "placeless": {},
+        "placeless": {name: keys for name in first if (keys := _placeless(planner.disruptions.get(name)))},
         "floors": {},
     }
+
+
+def _placeless(disruption: Disruption | None) -> list[str]:
+    pods = disruption.having(Fate.HAS_NO_PLACE) if disruption else []
+    return sorted({pod.workload.key for pod in pods if pod.workload})
 
 
 class _Planner:
     """Forms one wave after another. It examines the drain of a node only when that node is considered for a wave."""
 
-    def __init__(self, census: Census, order: WaveOrder) -> None:
-        self.tolls: dict[str, Toll] = {}
+    def __init__(self, cluster: ClusterState, order: WaveOrder) -> None:
+        self.disruptions: dict[str, Disruption] = {}
         self.blocked: set[str] = set()  # in no wave
         self.late: set[str] = set()  # blocked or postponed
         self.proofs: set[str] = set()  # the canaries that are as telling as any node of their pool
-        self._census, self._candidates = census, order["candidates"]
-        self._unproven, self._leaving = {*order["unproven"]}, {*order["leaving"]}
-        usable = {name for name, site in census.sites.items() if _works(site) and not site.node["cordon"]}
-        self._rooms = Rooms(census, (usable - {*order["unfit"]} | {*order["returning"]}) - self._leaving)
+        self._cluster, self._candidates = cluster, order["candidates"]
+        self._unproven, leaving = {*order["unproven"]}, {*order["leaving"]}
+        usable = {name for name, node in cluster.nodes.items() if _takes_pods(node)} - {*order["unfit"]}
+        self._index = NodeIndex(cluster, (usable | {*order["returning"]}) - leaving, leaving)
 
     def waves(self) -> Iterator[list[str]]:
         """Yield the names in each wave, in the order of the candidates."""
@@ -100,22 +105,23 @@ class _Planner:
     def _rank(self, candidate: Candidate) -> int | None:
         """Return the rank in which a candidate has its turn; None if it is blocked."""
         name, rank = candidate["name"], candidate["rank"]
-        if name not in self.tolls:
+        if name not in self.disruptions:
             self._examine(candidate)
         if name in self.blocked:
             return None
         return rank + LATE if name in self.late and 0 < rank < LATE else rank
 
     def _examine(self, candidate: Candidate) -> None:
-        site = self._census.sites.get(candidate["name"])
-        if not site or candidate["drain"] == "no" or not node_reports.can_drain(site.node):
+        node = self._cluster.nodes.get(candidate["name"])
+        if not node or candidate["drain"] == "no" or not node_reports.can_drain(node.summary):
             return
-        toll = self.tolls[site.name] = blockers.toll(site, self._rooms, candidate["ignored"], self._leaving)
-        is_blocked = any(blocker["blocks"] for blocker in toll.blockers)
-        if is_blocked or toll.is_slow:
-            self.late.add(site.name)
+        disruption = blockers.disruption(node, self._index, candidate["ignored"])
+        self.disruptions[node.name] = disruption
+        is_blocked = any(blocker["blocks"] for blocker in disruption.blockers)
+        if is_blocked or disruption.is_slow:
+            self.late.add(node.name)
         if is_blocked and candidate["drain"] == "yes":
-            self.blocked.add(site.name)
+            self.blocked.add(node.name)
 
     def _of_rank(self, rank: int, candidates: Sequence[Candidate], is_first: bool) -> Iterator[list[Candidate]]:
         """Yield the waves of one rank. The canaries go first, each alone."""
@@ -133,7 +139,7 @@ class _Planner:
             queue = queues[first["pool"]]
             if not queue or queue[0] is not first or self._rank(queue.popleft()) != rank:
                 continue
-            wave = _Wave(self._census.sites, self.tolls, self._rooms, is_first and not taken)
+            wave = _Wave(self._cluster.nodes, self.disruptions, self._index, is_first and not taken)
             wave.add(first)
             for queue in sorted(filter(None, queues.values()), key=lambda queue: -len(queue) / queue[0]["pool_limit"]):
                 self._fill(wave, queue, rank)
@@ -155,7 +161,7 @@ class _Planner:
         for score in sorted(by_score, reverse=True):
             felt = []
             for candidate in (own for own in by_score[score] if self._rank(own) == rank):
-                if candidate["name"] not in self.tolls or not self.tolls[candidate["name"]].blockers:
+                if candidate["name"] not in self.disruptions or not self.disruptions[candidate["name"]].blockers:
                     return candidate
                 felt.append(candidate)
             if felt:
@@ -170,24 +176,26 @@ class _Planner:
 
     def _score(self, candidate: Candidate) -> int:
         """Return how well a node's pods would show a fault: best are ready pods with probes that the node runs for users."""
-        site = self._census.sites.get(candidate["name"])
-        if not site or site.node["cordon"] == "operator":
+        node = self._cluster.nodes.get(candidate["name"])
+        if not node or node.summary["cordon"] == "operator":
             return 0
-        ready = (pod for pod in site.pods if pod.is_service and not pod.error)
+        ready = (pod for pod in node.pods if pod.is_service and not pod.error)
         return max((1 + pod.has_probes + 2 * (not pod.stays) for pod in ready), default=0)
 
 
-def _works(site: Site) -> bool:
-    return node_health.impact(node_health.of_object(site.node)) < Impact.UNFIT
+def _takes_pods(node: NodeInfo) -> bool:
+    return not node.summary["cordon"] and node_health.impact(node_health.of_object(node.summary)) < Impact.UNFIT
 
 
 class _Wave:
     """Collects nodes as long as the limits, the workloads and the room on the other nodes allow it."""
 
-    def __init__(self, sites: Mapping[str, Site], tolls: Mapping[str, Toll], rooms: Rooms, is_now: bool) -> None:
+    def __init__(
+        self, nodes: Mapping[str, NodeInfo], disruptions: Mapping[str, Disruption], index: NodeIndex, is_now: bool
+    ) -> None:
         self.members: list[Candidate] = []
         self._misfits, self._is_now = 0, is_now
-        self._sites, self._tolls, self._seating = sites, tolls, Seating(rooms)
+        self._nodes, self._disruptions, self._placement = nodes, disruptions, Placement(index)
         self._pools, self._taken = collections.Counter[str](), collections.Counter[Group]()
 
     def has_place(self, candidate: Candidate) -> bool:
@@ -198,17 +206,17 @@ class _Wave:
 
     def add(self, candidate: Candidate) -> bool:
         """Add a node if the workloads allow it. One node may have more pods than they can spare, as its drain is paced."""
-        if toll := self._tolls.get(candidate["name"]):
+        if disruption := self._disruptions.get(candidate["name"]):
             taken = self._taken
             if any(
                 group in taken and taken[group] + count > blockers.allowed(group, self._is_now)
-                for group, count in toll.demand.items()
+                for group, count in disruption.taken.items()
             ):
                 return False
-            if not self._seating.add(self._sites[candidate["name"]], toll.pods) and self.members:
+            if not self._placement.add(self._nodes[candidate["name"]], disruption.having(Fate.MOVES)) and self.members:
                 self._misfits += 1
                 return False
-            taken.update(toll.demand)
+            taken.update(disruption.taken)
         self.members.append(candidate)
         self._pools[candidate["pool"]] += 1
         return True

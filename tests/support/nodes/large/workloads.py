@@ -123,9 +123,10 @@ class Churn(Watching):
         scaled = [workload for workload in workloads if workload.replicas == 20][:4]
         self._sizes = itertools.cycle([(workload, replicas) for replicas in (30, 20) for workload in scaled])
         self._rolled = itertools.cycle([workload for workload in workloads if workload.replicas in (4, 12)])
-        # Any object will do for a controller that Kubernetes does not know.
-        owner = api.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "ci", "name": "runners"}})
-        self._owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "runners", "uid": owner["metadata"]["uid"]}
+        # A pod that owns pods makes them batch work, as the driver of Spark does. Its gate keeps it off the nodes.
+        spec = pod_spec("ci") | {"schedulingGates": [{"name": "example.com/never"}]}
+        owner = api.create({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "ci", "name": "runners"}, "spec": spec})
+        self._owner = {"apiVersion": "v1", "kind": "Pod", "name": "runners", "uid": owner["metadata"]["uid"]}
 
     def look(self):
         try:

@@ -1,13 +1,16 @@
 """Waves follow the workloads, and the forecast names what will block or be down."""
 
 import collections
+import itertools
 import random
 
 import pytest
 
-from k8s_core.model.nodes import hindsight, waves
-from k8s_core.model.nodes.census import Census
+from k8s_core.model.config.derive.workers import CONTROL_PLANE_TAINT
+from k8s_core.model.nodes import outlook, waves
+from k8s_core.model.nodes.cluster_state import ClusterState, NodeInfo
 from k8s_core.model.util import clock
+from tests.bench import waves as bench
 from tests.support import objects
 from tests.support.objects import budget, node, pod, replicas
 
@@ -15,11 +18,11 @@ NAMES = [f"w{number}" for number in range(1, 9)]
 NOW = clock.epoch(objects.LONG_AGO) + 3600
 
 
-def plan(pods, budgets=(), nodes=None, volumes=(), size=8, names=NAMES, unproven=(), leaving=(), **fields):
+def plan(pods, budgets=(), nodes=None, volumes=(), size=8, names=NAMES, unproven=(), leaving=(), only_next=False, **fields):
     candidate = {"pool": "", "rank": 3, "wave_limit": size, "pool_limit": size, "drain": "yes", "ignored": []} | fields
     order = {"candidates": [candidate | {"name": name} for name in names], "unproven": [*unproven], "leaving": [*leaving]}
-    census = Census(nodes or map(node, [*NAMES, "spare"]), budgets, volumes, pods, NOW)
-    return waves.plan(census, order | {"unfit": [], "returning": []})
+    cluster = ClusterState(nodes or map(node, [*NAMES, "spare"]), budgets, volumes, pods, NOW)
+    return waves.plan(cluster, order | {"unfit": [], "returning": []}, only_next)
 
 
 def sizes(forecast):
@@ -98,6 +101,28 @@ LOCAL = {
     "spec": {"claimRef": {"namespace": "shop", "name": "data"}, "nodeAffinity": {"required": ON_W1}},
 }
 TWO = ["w1", "spare"]
+DATABASE = replicas("db", TWO, kind="StatefulSet", volumes=[{"persistentVolumeClaim": {"claimName": "data"}}])
+MACHINE = {"kind": "VirtualMachineInstance", "restartPolicy": "Never"}
+
+
+def local(first, **arguments):
+    return {"nodes": [first, node("spare")], "volumes": [LOCAL], **arguments}
+
+
+def with_port(pods):
+    for own in pods:
+        own["spec"]["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80, "protocol": "TCP"}]
+    return pods
+
+
+def with_gpu(pods, is_dra):
+    mapping = {"containerName": "main", "resourceName": "nvidia.com/gpu", "requestName": "container-0-request-0"}
+    for own in pods:
+        own["spec"]["containers"][0]["resources"]["requests"]["nvidia.com/gpu"] = "1"
+        own["status"] |= {"extendedResourceClaimStatus": {"requestMappings": [mapping]}} if is_dra else {}
+    return pods
+
+
 BLOCKED = {  # the pods, further arguments, and the blockers of w1
     "budget": (replicas("db", TWO), {"budgets": [budget("db", 0)]}, [("budget", "shop/db", True)]),
     "exhausted budget": (replicas("db", TWO), {"budgets": [budget("db", 0, healthy=2)]}, [("budget", "shop/db", True)]),
@@ -121,7 +146,7 @@ BLOCKED = {  # the pods, further arguments, and the blockers of w1
         {"nodes": [node("w1"), node("spare", is_ready=False)]},
         [("last-worker", "shop/web", True)],
     ),
-    "others leave": (replicas("web", TWO), {"nodes": [*map(node, TWO)], "leaving": TWO}, [("no-room", "shop/web", False)]),
+    "others leave": (replicas("web", TWO), {"nodes": [*map(node, TWO)], "leaving": TWO}, [("last-worker", "shop/web", True)]),
     "budget waits for a pod without room": (
         replicas("dns", ["w1", "w1"]),
         {"nodes": [node("w1")], "budgets": [budget("dns", 1)]},
@@ -142,15 +167,41 @@ BLOCKED = {  # the pods, further arguments, and the blockers of w1
         {},
         [("single-replica", "shop/web", False)],
     ),
-    "member is missing": (
-        [*replicas("db", TWO, kind="StatefulSet"), pod("db-2", "w2", "db", "StatefulSet", is_ready=False)],
-        {},
-        [("degraded", "shop/db", False)],
+    "local volume, new taint": (DATABASE, local(node("w1", taints=["gpu:NoSchedule"])), [("last-worker", "shop/db", True)]),
+    "local volume, operator's cordon": (DATABASE, local(node("w1", cordon="operator")), [("last-worker", "shop/db", True)]),
+    "local volume, our cordon": (DATABASE, local(node("w1", cordon="formula")), [("no-room", "shop/db", False)]),
+    "local volume, removal": (DATABASE, local(node("w1"), leaving=["w1"]), [("last-worker", "shop/db", True)]),
+    "local volume of a controller": (
+        DATABASE,
+        local(node("w1", taints=[CONTROL_PLANE_TAINT])),
+        [("last-worker", "shop/db", True)],
     ),
-    "spread": (
-        replicas("web", ["w1", *TWO], topologySpreadConstraints=[{"whenUnsatisfiable": "DoNotSchedule"}]),
-        {},
+    "others are down, on a controller": (
+        replicas("web", TWO, tolerations=[{"operator": "Exists"}]),
+        {"nodes": [node("w1", taints=[CONTROL_PLANE_TAINT]), node("spare", is_ready=False)]},
         [("no-room", "shop/web", False)],
+    ),
+    "label is gone": (replicas("web", ["w1", ""], nodeSelector={"gpu": "yes"}), {}, [("last-worker", "shop/web", True)]),
+    "pod tolerates the cordon": (
+        replicas("web", ["w1", ""], tolerations=[{"operator": "Exists"}]),
+        {"nodes": [node("w1", cordon="operator")]},
+        [("no-room", "shop/web", False)],
+    ),
+    "removal without room": (replicas("big", ["w1", ""], cpu="5"), {"leaving": ["w1"]}, [("no-room", "shop/big", False)]),
+    "host port is taken": (
+        with_port(replicas("web", TWO)),
+        {"nodes": [*map(node, TWO)]},
+        [("no-room", "shop/web", False)],
+    ),
+    "host port is free": (with_port(replicas("web", TWO)), {}, []),
+    "claim of a device": (replicas("llm", TWO, resourceClaims=[{"name": "gpu"}]), {}, [("no-room", "shop/llm", False)]),
+    "extended resource by DRA": (with_gpu(replicas("llm", ["w1"] * 4), is_dra=True), {"budgets": [budget("llm", 1, 4)]}, []),
+    "extended resource by a plugin": (with_gpu(replicas("llm", TWO), is_dra=False), {}, [("no-room", "shop/llm", False)]),
+    "virtual machine": (replicas("vm", ["w1"], **MACHINE), {}, [("single-replica", "shop/vm", False)]),
+    "shared volume's server": (
+        replicas("nfs", ["w1"], kind="ShareManager", restartPolicy="Never"),
+        {},
+        [("single-replica", "shop/nfs", False)],
     ),
     "pod is down anyway": ([pod("a", "w1", "web", is_ready=False)], {"nodes": [node("w1"), node("spare", is_ready=False)]}, []),
     "volume with half a claim": ([], {"volumes": [LOCAL | {"spec": LOCAL["spec"] | {"claimRef": {"name": "a"}}}]}, []),
@@ -165,6 +216,150 @@ def test_forecast_names_each_blocker_and_nothing_else(pods, arguments, expected)
     forecast = plan(pods, names=["w1"], **arguments)
     assert blockers(forecast) == [("w1", *entry) for entry in expected]
     assert forecast["waves"] == ([] if any(blocks for *_, blocks in expected) else [["w1"]])
+
+
+def test_override_drains_pods_without_a_place_and_the_forecast_names_them():
+    forecast = plan(DATABASE, names=["w1"], ignored=["last-worker"], **local(node("w1", cordon="operator")))
+    assert (forecast["waves"], forecast["placeless"]) == ([["w1"]], {"w1": ["shop/StatefulSet/db"]})
+    assert blockers(forecast) == [("w1", "last-worker", "shop/db", False)]
+
+
+def test_pod_that_only_waits_for_its_node_is_not_placeless():
+    assert plan(DATABASE, names=["w1"], ignored=["last-worker"], **local(node("w1")))["placeless"] == {}
+
+
+def members(ready, down):
+    failing = [pod(f"down-{number}", name, "db", "StatefulSet", is_ready=False) for number, name in enumerate(down)]
+    return [*replicas("db", ready, kind="StatefulSet"), *failing]
+
+
+DEGRADED = {  # the nodes of the ready members and of those that are down, and the kind and the effect of the blocker of w1
+    "2 of 3": (["w1", "w2"], ["w3"], [("degraded", True)]),
+    "2 of 3, and the third is here": (["w1", "w2"], ["w1"], [("degraded", True)]),
+    "only the member that is down is here": (["w2", "w3"], ["w1"], []),
+    "4 of 5": (NAMES[:4], ["w5"], [("degraded", False)]),
+    "4 of 5, two of which leave in turn": (["w1", "w1", "w2", "w3"], ["w5"], [("degraded", False)]),
+    "3 of 4": (NAMES[:3], ["w4"], [("degraded", True)]),
+    "2 of 2": (["w1", "w2"], [], []),
+    "1 of 2": (["w1"], ["w2"], [("single-replica", True)]),
+    "1 of 3": (["w1"], ["w2", "w3"], [("single-replica", True)]),
+    "1 of 1": (["w1"], [], [("single-replica", False)]),
+}
+
+
+@pytest.mark.parametrize(("ready", "down", "expected"), DEGRADED.values(), ids=DEGRADED)
+def test_degraded_stateful_workload_keeps_its_majority_unless_that_is_overridden(ready, down, expected):
+    forecast = plan(members(ready, down), names=["w1"])
+    assert blockers(forecast) == [("w1", kind, "shop/db", blocks) for kind, blocks in expected]
+    assert forecast["waves"] == ([] if any(blocks for _, blocks in expected) else [["w1"]])
+    assert plan(members(ready, down), names=["w1"], ignored=["workloads"])["waves"] == [["w1"]]
+
+
+def test_members_that_wait_for_their_node_are_lost_together():
+    pods = members(["w1", "w1", "w2", "w3"], ["w5"])
+    for own in pods[:2]:
+        own["spec"]["nodeSelector"] = {"kubernetes.io/hostname": "w1"}
+    assert blockers(plan(pods, names=["w1"])) == [("w1", "degraded", "shop/db", True)]
+
+
+def test_budget_decides_for_a_degraded_workload_that_has_one():
+    assert blockers(plan(members(["w1", "w2"], ["w3"]), [budget("db", 1, healthy=2)], names=["w1"])) == []
+
+
+def test_virtual_machines_of_a_namespace_go_one_node_at_a_time():
+    pods = [pod(name, name, f"vm-{name}", **MACHINE) for name in NAMES[:3]]
+    assert sizes(plan(pods, names=NAMES[:3])) == [1, 1, 1]
+
+
+def crowded(**options):
+    """Plan w1, which has both pods of CoreDNS, and w2, while Jobs fill all other nodes."""
+    pods = replicas("coredns", ["w1", "w1"], cpu="100m", **options)
+    pods += replicas("batch", ["w2", "w3"] * 4, kind="Job", cpu="1", priority=-10, restartPolicy="Never")
+    return plan(pods, [budget("coredns", 1, expected=2)], map(node, NAMES[:3]), names=NAMES[:2], size=1)
+
+
+def test_pods_get_room_by_preemption():
+    forecast = crowded(priority=2000000000)
+    assert (forecast["waves"], forecast["blockers"]) == ([["w1"], ["w2"]], [])
+
+
+@pytest.mark.parametrize("options", [{"priority": -10}, {"priority": 1000, "preemptionPolicy": "Never"}])
+def test_guess_about_room_only_postpones_a_drain(options):
+    forecast = crowded(**options)
+    assert (forecast["waves"], forecast["late"]) == ([["w2"], ["w1"]], ["w1"])
+    assert blockers(forecast) == [("w1", "budget", "shop/coredns", False), ("w1", "no-room", "shop/coredns", False)]
+
+
+def test_room_is_found_on_the_one_node_that_has_enough_of_each_resource():
+    nodes = [node(f"w{number}", cpu="1100m" if number % 2 else "64") for number in range(1, 200)]
+    for own in nodes[1::2]:
+        own["status"]["allocatable"]["memory"] = "1100Mi"
+    pods = replicas("web", ["w1", ""])
+    pods[0]["spec"]["containers"][0]["resources"]["requests"] = {"cpu": "1500m", "memory": "1500Mi"}
+    assert blockers(plan(pods, nodes=nodes, names=["w1"])) == [("w1", "no-room", "shop/web", False)]
+    assert blockers(plan(pods, nodes=[*nodes, node("spare", cpu="1500m")], names=["w1"])) == []
+
+
+@pytest.mark.parametrize(
+    ("operator", "value", "moves"), [("Gt", "5", True), ("Gt", "4", False), ("Lt", "3", True), ("Lt", "x", False)]
+)
+def test_node_affinity_compares_numbers(operator, value, moves):
+    term = {"matchExpressions": [{"key": "gen", "operator": operator, "values": ["4"]}]}
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}
+    nodes = [node("w1", {"gen": "9" if operator == "Gt" else "1"}), node("spare", {"gen": value})]
+    forecast = plan(replicas("web", ["w1", ""], affinity=affinity), nodes=nodes, names=["w1"])
+    assert blockers(forecast) == ([] if moves else [("w1", "no-room", "shop/web", False)])
+
+
+THREE = NAMES[:3]
+NAMED = [("budget", False), ("no-room", False)]
+SPREADS = {  # the nodes of the pods, what differs in the constraint, what the budget allows, and the blockers of w1
+    "drain cannot end": (THREE * 2, {}, 1, [("budget", True)]),
+    "selector may match other pods": (THREE * 2, {"labelSelector": {"matchLabels": {"tier": "front"}}}, 1, NAMED),
+    "budget allows both": (THREE * 2, {}, 2, [("no-room", False)]),
+    "no budget": (THREE * 2, {}, None, [("no-room", False)]),
+    "one on each node": (THREE, {}, 1, [("no-room", False)]),
+    "a node is empty": (["w1", "w2"], {}, 1, []),
+    "skew lets one move": (THREE * 2, {"maxSkew": 2}, 1, [("no-room", False)]),
+    "skew lets both move": (THREE * 2, {"maxSkew": 3}, 1, []),
+    "cordoned nodes do not count": (THREE * 2, {"nodeTaintsPolicy": "Honor"}, 1, []),
+    "only a wish": (THREE * 2, {"whenUnsatisfiable": "ScheduleAnyway"}, 1, []),
+    "zone has another node": (["w1", "w1", "w3", "w3"], {"topologyKey": "zone"}, 1, []),
+}
+
+
+@pytest.mark.parametrize(("hosts", "fields", "allowed", "expected"), SPREADS.values(), ids=SPREADS)
+def test_strict_spread_blocks_only_a_drain_that_certainly_cannot_end(hosts, fields, allowed, expected):
+    spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule"}
+    spread |= {"labelSelector": {"matchLabels": {"app": "web"}}, **fields}
+    budgets = [budget("web", allowed, expected=len(hosts))] if allowed else []
+    nodes = [node(name, {"zone": zone}) for name, zone in zip(THREE, "aab", strict=True)]
+    forecast = plan(replicas("web", hosts, topologySpreadConstraints=[spread]), budgets, nodes, names=["w1"])
+    assert blockers(forecast) == [("w1", kind, "shop/web", blocks) for kind, blocks in expected]
+
+
+def test_next_wave_examines_only_the_nodes_that_it_needs():
+    pods = [pod(name, name) for name in ("w1", "w8")]
+    forecast = plan(pods, size=2, only_next=True)
+    assert (forecast["waves"], forecast["late"]) == ([["w2", "w3"]], ["w1"])
+    assert blockers(forecast) == [("w1", "unmanaged-pod", "shop/w1", True)]
+
+
+def test_next_wave_does_not_report_a_node_as_blocked_that_may_need_no_drain():
+    forecast = plan([pod("debug", "w1")], size=1, drain="maybe", only_next=True)
+    assert (forecast["waves"], forecast["late"], forecast["blockers"]) == ([["w2"]], ["w1"], [])
+
+
+def test_postponed_node_is_not_postponed_again():
+    assert plan([pod("build", "w1", restartPolicy="Never")], size=1, rank=waves.LATE + 3, only_next=True)["waves"] == [["w1"]]
+
+
+def test_outlook_has_only_the_nodes_that_matter_to_the_next_wave():
+    nodes = [node("w3", cordon="operator"), node("w4", is_ready=False), *map(node, ("w1", "w2", "w5"))]
+    candidate = {"name": "w1", "pool": "", "rank": 3, "wave_limit": 1, "pool_limit": 1, "drain": "yes", "ignored": []}
+    order = {"candidates": [candidate], "unproven": [], "unfit": [], "leaving": [], "returning": [], "reads_pods": True}
+    result = outlook.of_cluster(ClusterState(nodes, (), (), (), NOW), order, ["w5", "w6"], ["w2", "w7"])
+    assert (sorted(result["nodes"]), result["gone"]) == (NAMES[:4], ["w6", "w7"])
 
 
 def test_node_whose_drain_may_have_to_wait_goes_last():
@@ -184,7 +379,7 @@ def test_workload_with_several_budgets_still_has_one_limit():
     assert sizes(plan(pods, [budget("primary", 1), budget("db", 1)], names=NAMES[:2])) == [1, 1]
 
 
-def test_pod_without_room_lowers_the_floor_only_by_itself():
+def test_only_the_pods_without_room_are_counted():
     forecast = plan(replicas("web", ["w1"] * 4, cpu="1"), nodes=[node("w1"), node("spare", cpu="3")], names=["w1"])
     assert "1 of 4 pods" in forecast["blockers"][0]["said"]
 
@@ -211,48 +406,13 @@ def test_random_cluster_has_each_node_once_and_no_wave_over_a_limit(seed):
         assert all(count <= max(len(places[app]) // 4, 1) for app, count in taken.items())
 
 
-def failing(owner, names, **options):
-    return [pod(f"{owner}-{name}", name, owner, is_ready=False, **options) for name in names]
+def test_packed_cluster_with_differing_requests_costs_as_much_for_each_node_at_any_size(monkeypatch):
+    def lookups(count):
+        pools, cluster = bench.packed(count)
+        calls = itertools.count()
+        monkeypatch.setattr(NodeInfo, "free", lambda *arguments: (next(calls), free(*arguments))[1])
+        assert bench.plan(cluster, bench.order(pools, "1"), None) == count
+        return next(calls)
 
-
-def lately(own):
-    own["status"]["conditions"][0]["lastTransitionTime"] = clock.timestamp(NOW - 10)
-    return own
-
-
-CHANGED = NAMES[:4]
-SUSPICIONS = {  # the pods, the keys of those that worked before the change, whether it can be undone, and the suspicious nodes
-    "pod that worked before": (failing("wiki", ["w1"]), ["wiki-w1"], True, ["w1"]),
-    "one such pod, which no rollback can test": (failing("wiki", ["w1"]), ["wiki-w1"], False, []),
-    "agent on two nodes": (failing("agent", ["w1", "w2"]), ["agent-w1", "agent-w2"], False, ["w1", "w2"]),
-    "workload that fails everywhere": (failing("agent", NAMES), ["agent-w1", "agent-w2"], True, []),
-    "one pod that came later": ([*failing("web", ["w1"], restarts=3), pod("web", "w8", "web")], [], True, []),
-    "workload that crashes only there": ([*failing("web", NAMES[:3], restarts=3), pod("web", "w8", "web")], [], False, NAMES[:3]),
-    "new revision that crashes": (failing("web", NAMES[:3], restarts=3), [], False, []),
-    "all pods that came later": (
-        [*failing("a", ["w1"]), *failing("b", ["w1"]), pod("a", "w8", "a"), pod("b", "w2", "b")],
-        [],
-        False,
-        ["w1"],
-    ),
-    "pods that work nowhere": ([*failing("a", ["w1"]), *failing("b", ["w1"])], [], False, []),
-    "one sibling that was broken long before": (
-        [*map(lately, failing("agent", CHANGED)), *failing("agent", ["w8"])],
-        ["agent-w1"],
-        True,
-        ["w1"],
-    ),
-    "CI pods": (
-        [own for name in "ab" for own in failing(name, ["w1"], kind="TaskRun", restartPolicy="Never")],
-        ["a-w1"],
-        True,
-        [],
-    ),
-}
-
-
-@pytest.mark.parametrize(("pods", "worked", "can_revert", "expected"), SUSPICIONS.values(), ids=SUSPICIONS)
-def test_failing_pods_count_against_a_change_only_if_they_point_at_it(pods, worked, can_revert, expected):
-    found = hindsight.ailments(Census(map(node, NAMES), (), (), pods, NOW), CHANGED)
-    suspicious = hindsight.suspicious(found, dict.fromkeys(CHANGED, worked), dict.fromkeys(CHANGED, ()), len(CHANGED), can_revert)
-    assert sorted({name for name, _ in suspicious}) == expected
+    free = NodeInfo.free
+    assert lookups(200) < 4.8 * lookups(50)

@@ -9,14 +9,15 @@ import collections
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TypedDict
 
-from k8s_core.model.nodes.census import LASTING_S, Census, Tenant
+from k8s_core.model.nodes.cluster_state import ClusterState, PodInfo
+from k8s_core.model.nodes.drain import LASTING_S
 
 START_S = 120  # for which a new pod may be starting
-MAX_AILMENTS = 10  # of one node, so that the response stays small
+MAX_PODS = 10  # of one node, so that the response stays small
 MIN_STUCK = 3  # new pods of one workload that have to be stuck on changed nodes until that is no chance
 
 
-class Ailment(TypedDict):
+class FailingPod(TypedDict):
     """Describes a pod on a changed node that should be ready, and is not."""
 
     key: str
@@ -29,31 +30,31 @@ class Ailment(TypedDict):
     is_starting: bool
 
 
-class NodeAilments(TypedDict):
+class FailingPods(TypedDict):
     """Holds the failing pods of one node."""
 
-    pods: list[Ailment]
+    pods: list[FailingPod]
     is_widespread: bool  # at least half of its pods fail, and of several workloads that work on other nodes
 
 
-def ailments(census: Census, changed: Collection[str]) -> dict[str, NodeAilments]:
+def find(cluster: ClusterState, changed: Collection[str]) -> dict[str, FailingPods]:
     """Return the failing pods of those changed nodes that have some."""
     changed, anywhere, working = {*changed}, collections.Counter[str](), collections.Counter[str]()
     failing: dict[str, list[float]] = collections.defaultdict(list)  # for how long, on the other nodes
-    for site in (site for site in census.sites.values() if site.node["ready"]):
-        for pod in (pod for pod in site.pods if pod.owner):
+    for node in (node for node in cluster.nodes.values() if node.summary["ready"]):
+        for pod in (pod for pod in node.pods if pod.owner):
             anywhere[pod.owner] += not pod.error
-            if site.name not in changed and pod.error:
+            if node.name not in changed and pod.error:
                 failing[pod.owner].append(pod.unready_s)
-            elif site.name not in changed:
+            elif node.name not in changed:
                 working[pod.owner] += 1
     for durations in failing.values():
         durations.sort()
 
-    def ailment(pod: Tenant) -> Ailment:
+    def describe(pod: PodInfo) -> FailingPod:
         # A sibling that was broken long before has another fault.
         alike = bisect.bisect(failing[pod.owner], pod.unready_s + LASTING_S)
-        return Ailment(
+        return FailingPod(
             key=pod.key,
             name=pod.name,
             owner=pod.owner,
@@ -64,16 +65,16 @@ def ailments(census: Census, changed: Collection[str]) -> dict[str, NodeAilments
             is_starting=not pod.has_crashed and pod.unready_s < START_S,
         )
 
-    result: dict[str, NodeAilments] = {}
-    for site in (site for site in census.sites.values() if site.name in changed):
-        services = [pod for pod in site.pods if pod.is_service]
-        if pods := [ailment(pod) for pod in sorted(services, key=lambda pod: pod.unready_s) if pod.error]:
+    result: dict[str, FailingPods] = {}
+    for node in (node for node in cluster.nodes.values() if node.name in changed):
+        services = [pod for pod in node.pods if pod.is_service]
+        if pods := [describe(pod) for pod in sorted(services, key=lambda pod: pod.unready_s) if pod.error]:
             # The scheduler prefers a node that was just drained, also for pods that would work nowhere.
             owners = [
                 pod["owner"] for pod in pods if anywhere[pod["owner"]] and not (pod["fails_elsewhere"] or pod["is_starting"])
             ]
             pods.sort(key=lambda pod: pod["fails_elsewhere"])
-            result[site.name] = {"pods": pods[:MAX_AILMENTS], "is_widespread": is_widespread(owners, len(services))}
+            result[node.name] = {"pods": pods[:MAX_PODS], "is_widespread": is_widespread(owners, len(services))}
     return result
 
 
@@ -83,12 +84,12 @@ def is_widespread(owners: Sequence[str], total: int) -> bool:
 
 
 def suspicious(
-    found: Mapping[str, NodeAilments],
+    found: Mapping[str, FailingPods],
     witnesses: Mapping[str, Collection[str]],
     excused: Mapping[str, Collection[str]],
     total: int,
     can_revert: bool,
-) -> Iterator[tuple[str, Ailment]]:
+) -> Iterator[tuple[str, FailingPod]]:
     """
     Yield each node and pod that speaks against the change. Of ``total`` changed nodes, ``witnesses`` has the former pods.
 
