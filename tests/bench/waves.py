@@ -99,7 +99,7 @@ CLUSTERS = {"roomy": lambda count: cluster(count, 10_000), "full": lambda count:
 
 def order(pools, batch_size):
     limit = 1 if batch_size == "1" else sum(map(len, pools.values())) // 10
-    shared = {"rank": 0, "wave_limit": limit, "pool_limit": limit, "drain": "yes", "ignored": []}
+    shared = {"rank": 0, "wave_limit": limit, "pool_limit": limit, "drain": "yes", "ignored": [], "marks": None}
     candidates = [{"name": name, "pool": pool, **shared} for pool in pools for name in pools[pool]]
     return {"candidates": candidates, "unproven": [*pools], "unfit": [], "leaving": [], "returning": [], "reads_pods": True}
 

@@ -81,6 +81,14 @@ class Marking(Action):
         if is_tainted and not any(peer.works and not peer.cordon for peer in run.nodes.peers(node, self.displaced)):
             yield f"with the declared taints, no node would be left for its pods. {override(run, 'last-worker', self.displaced)}"
 
+    def marks(self, run: Run, node: Node) -> Marks | None:
+        if not (node.target and node.api):
+            return None
+        declared, previous = node.target.node.marks, shares.marks(run.config["pki"], node.id)
+        labels = {key: value for key, value in node.api["labels"].items() if key not in previous["labels"]}
+        taints = [taint for taint in node.api["taints"] if taint not in previous["taints"]]
+        return {"labels": labels | declared["labels"], "taints": [*taints, *declared["taints"]]}
+
     def without_drain(self, node: Node) -> str:
         return "a taint deletes the pods on the node whatever their budgets, and so does a restart without a label that they need"
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import ClassVar
 
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
@@ -53,6 +54,10 @@ class Action:
     def troubles(self, run: Run, member: NodeProgress) -> Iterable[str]:
         """Return what is wrong with the node itself, which is then set aside."""
         return ()
+
+    def marks(self, run: Run, node: Node) -> Marks | None:
+        """Return all labels and taints that a Node has after the change; None if they stay."""
+        return None
 
     def without_drain(self, node: Node) -> str:
         """Return what happens to the pods of a node that needs a drain and gets none. It completes "Without a drain,"."""

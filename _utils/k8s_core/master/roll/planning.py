@@ -91,7 +91,7 @@ def order(run: Run, action: Action, members: Wave, batch_size: int | str = 0, un
     """Return what a controller has to know to divide these nodes into waves. The ``unproven`` pools need a canary."""
     limits = _limits(run, batch_size)
     return {
-        "candidates": [_candidate(run, member, limits) for member in members],
+        "candidates": [_candidate(run, action, member, limits) for member in members],
         "unproven": sorted({*unproven} - {CONTROLLERS}),
         "unfit": [node.name for node in run.nodes if _is_unfit(node)],
         "leaving": [],
@@ -144,13 +144,13 @@ def _adopted(run: Run, result: Outlook) -> Outlook:
     return result
 
 
-def _candidate(run: Run, member: NodeProgress, limits: Limits) -> Candidate:
+def _candidate(run: Run, action: Action, member: NodeProgress, limits: Limits) -> Candidate:
     node, own_pool = member.node, pool(run, member.node)
     wave_limit, pool_limit = (1, 1) if own_pool == CONTROLLERS else limits[node.pool]
     ignored: list[str] = [check for check in DRAIN_OVERRIDES if ignores(run, check, node)]
     if accepts_loss(run, node):
         ignored.append("workloads")
-    if not node.serves or workers.CONTROL_PLANE_TAINT in node.dedication:
+    if not node.serves:  # its pods have nothing to lose
         ignored.append("last-worker")
     return {
         "name": node.name,
@@ -160,6 +160,7 @@ def _candidate(run: Run, member: NodeProgress, limits: Limits) -> Candidate:
         "pool_limit": pool_limit,
         "drain": "no" if node.is_broken else member.drain,
         "ignored": ignored,
+        "marks": action.marks(run, node) if member.drain != "no" else None,
     }
 
 

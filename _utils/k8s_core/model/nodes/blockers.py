@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, TypedDict
 
 from k8s_core.model.config.derive import workers
+from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import displacement, drain
 from k8s_core.model.nodes.cluster_state import Budget, NodeInfo, PodInfo, Workload
 from k8s_core.model.nodes.drain import WorkloadKey
@@ -66,14 +67,14 @@ def allowed(group: Group, is_now: bool) -> int:
     return 1 if isinstance(group, str) else group.allowed if is_now else group.usual
 
 
-def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str]) -> Disruption:
-    """Return what the drain of a node would take if it went alone. ``ignored`` has the overrides that apply to the node."""
+def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str], marks: Marks | None) -> Disruption:
+    """Return what the drain of a node would take if it went alone. The last two arguments are those of its ``Candidate``."""
     movable = [pod for pod in node.pods if not pod.stays]
     taken = collections.Counter(group for pod in movable if not pod.error for group in _groups(pod))
     if "drain" in ignored:
         return Disruption(taken)
     workloads = grouping.by_key((pod.workload, pod) for pod in movable if pod.workload and not pod.is_down)
-    forecasts = _forecasts(node, workloads, index)
+    forecasts = _forecasts(node, workloads, index, marks)
     unmanaged = [pod for pod in movable if not pod.owner and "unmanaged-pods" not in ignored]
     overdrawn = [*_of_waiting_pods(node, forecasts)]
     found = [*_of_budgets(node, movable), *overdrawn, *(_unmanaged(node, pod) for pod in unmanaged)]
@@ -87,9 +88,11 @@ def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str]) -> Di
     return Disruption(taken, forecasts, [*distinct.values()], is_slow=bool(unmanaged or overdrawn) or is_refused)
 
 
-def _forecasts(node: NodeInfo, workloads: Mapping[Workload, Sequence[PodInfo]], index: NodeIndex) -> dict[PodInfo, PodForecast]:
+def _forecasts(
+    node: NodeInfo, workloads: Mapping[Workload, Sequence[PodInfo]], index: NodeIndex, marks: Marks | None
+) -> dict[PodInfo, PodForecast]:
     """Return the forecast of each pod. Each step takes the pods that the earlier ones would still let move."""
-    forecasts = {pod: _by_constraint(node, pod, index) for pods in workloads.values() for pod in pods}
+    forecasts = {pod: _by_constraint(node, pod, index, marks) for pods in workloads.values() for pod in pods}
     for workload in (workload for workload in workloads if workload.spreads):
         pods = [pod for pod in workloads[workload] if forecasts[pod].fate is Fate.MOVES]
         forecasts |= _by_spread(node, workload, pods, index) if pods else {}
@@ -98,7 +101,7 @@ def _forecasts(node: NodeInfo, workloads: Mapping[Workload, Sequence[PodInfo]], 
     return forecasts
 
 
-def _by_constraint(node: NodeInfo, pod: PodInfo, index: NodeIndex) -> PodForecast:
+def _by_constraint(node: NodeInfo, pod: PodInfo, index: NodeIndex, marks: Marks | None) -> PodForecast:
     """Return the forecast that follows from the labels, the taints and the state of the nodes."""
     eligible = index.eligible(pod.demand.constraint)
     others = [other.name for other in eligible[: MAX_NAMES + 2] if other is not node]
@@ -110,20 +113,21 @@ def _by_constraint(node: NodeInfo, pod: PodInfo, index: NodeIndex) -> PodForecas
     if others:
         names = messages.some(others, MAX_NAMES, len(eligible) - 1 if others[MAX_NAMES:] else 0)
         reason = f"the others are cordoned or do not work: {names}"
-    if obstacle := _obstacle_to_return(node, pod, index):
+    if obstacle := _obstacle_to_return(node, pod, index, marks):
         return PodForecast(Fate.HAS_NO_PLACE, f"{obstacle}, and {reason}")
     return PodForecast(Fate.WAITS, reason, lacks_peers=bool(others))
 
 
-def _obstacle_to_return(node: NodeInfo, pod: PodInfo, index: NodeIndex) -> str:
+def _obstacle_to_return(node: NodeInfo, pod: PodInfo, index: NodeIndex, marks: Marks | None) -> str:
     """Return why the scheduler would not put a pod on its own node again; "" if it would."""
     constraint = index.constraints[pod.demand.constraint]
     if node.name in index.leaving:
         return "this node is being removed"
     if node.summary["cordon"] == "operator" and not displacement.tolerates(constraint.tolerations, CORDON):
         return "you have cordoned this node"
-    if not displacement.admits(node.name, node.summary, constraint):
-        return "this node's labels or taints no longer allow them"
+    changed = node.summary | {"labels": marks["labels"], "taints": marks["taints"]} if marks else node.summary
+    if not displacement.admits(node.name, changed, constraint):
+        return "this node's labels or taints would not let them return"
     return ""
 
 

@@ -3,8 +3,9 @@
 import collections
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Literal, TypedDict
+from typing import Literal, TypedDict
 
+from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import blockers, node_health, node_reports
 from k8s_core.model.nodes.blockers import Blocker, Disruption, Fate, Group
 from k8s_core.model.nodes.cluster_state import ClusterState, NodeInfo
@@ -27,6 +28,7 @@ class Candidate(TypedDict):
     pool_limit: int  # and the most of its pool
     drain: Literal["no", "maybe", "yes"]  # with "maybe", that is decided only once the wave has begun
     ignored: list[str]  # the overrides that apply to it
+    marks: Marks | None  # all its labels and taints after the change; None if they stay
 
 
 class WaveOrder(TypedDict):
@@ -48,7 +50,6 @@ class Forecast(TypedDict):
     proves: bool  # the next wave is a canary whose pods are as telling as any in its pool
     late: list[str]  # the examined candidates that are blocked, or whose drain may have to wait
     placeless: dict[str, list[str]]  # by node of the next wave, the workloads whose pods will have no place
-    floors: dict[str, Any]
 
 
 def plan(cluster: ClusterState, order: WaveOrder, only_next: bool = False) -> Forecast:
@@ -66,7 +67,6 @@ def plan(cluster: ClusterState, order: WaveOrder, only_next: bool = False) -> Fo
         "proves": not planner.proofs.isdisjoint(first),
         "late": [name for name in names if name in planner.late],
         "placeless": {name: keys for name in first if (keys := _placeless(planner.disruptions.get(name)))},
-        "floors": {},
     }
 
 
@@ -115,7 +115,7 @@ class _Planner:
         node = self._cluster.nodes.get(candidate["name"])
         if not node or candidate["drain"] == "no" or not node_reports.can_drain(node.summary):
             return
-        disruption = blockers.disruption(node, self._index, candidate["ignored"])
+        disruption = blockers.disruption(node, self._index, candidate["ignored"], candidate["marks"])
         self.disruptions[node.name] = disruption
         is_blocked = any(blocker["blocks"] for blocker in disruption.blockers)
         if is_blocked or disruption.is_slow:

@@ -16,10 +16,11 @@ from tests.support.objects import budget, node, pod, replicas
 
 NAMES = [f"w{number}" for number in range(1, 9)]
 NOW = clock.epoch(objects.LONG_AGO) + 3600
+CANDIDATE = {"pool": "", "rank": 3, "wave_limit": 1, "pool_limit": 1, "drain": "yes", "ignored": [], "marks": None}
 
 
 def plan(pods, budgets=(), nodes=None, volumes=(), size=8, names=NAMES, unproven=(), leaving=(), only_next=False, **fields):
-    candidate = {"pool": "", "rank": 3, "wave_limit": size, "pool_limit": size, "drain": "yes", "ignored": []} | fields
+    candidate = CANDIDATE | {"wave_limit": size, "pool_limit": size} | fields
     order = {"candidates": [candidate | {"name": name} for name in names], "unproven": [*unproven], "leaving": [*leaving]}
     cluster = ClusterState(nodes or map(node, [*NAMES, "spare"]), budgets, volumes, pods, NOW)
     return waves.plan(cluster, order | {"unfit": [], "returning": []}, only_next)
@@ -170,6 +171,11 @@ BLOCKED = {  # the pods, further arguments, and the blockers of w1
     "local volume, new taint": (DATABASE, local(node("w1", taints=["gpu:NoSchedule"])), [("last-worker", "shop/db", True)]),
     "local volume, operator's cordon": (DATABASE, local(node("w1", cordon="operator")), [("last-worker", "shop/db", True)]),
     "local volume, our cordon": (DATABASE, local(node("w1", cordon="formula")), [("no-room", "shop/db", False)]),
+    "local volume, taint that this change brings": (
+        DATABASE,
+        local(node("w1"), marks={"labels": {"kubernetes.io/hostname": "w1"}, "taints": ["gpu:NoExecute"]}),
+        [("last-worker", "shop/db", True)],
+    ),
     "local volume, removal": (DATABASE, local(node("w1"), leaving=["w1"]), [("last-worker", "shop/db", True)]),
     "local volume of a controller": (
         DATABASE,
@@ -356,7 +362,7 @@ def test_postponed_node_is_not_postponed_again():
 
 def test_outlook_has_only_the_nodes_that_matter_to_the_next_wave():
     nodes = [node("w3", cordon="operator"), node("w4", is_ready=False), *map(node, ("w1", "w2", "w5"))]
-    candidate = {"name": "w1", "pool": "", "rank": 3, "wave_limit": 1, "pool_limit": 1, "drain": "yes", "ignored": []}
+    candidate = CANDIDATE | {"name": "w1"}
     order = {"candidates": [candidate], "unproven": [], "unfit": [], "leaving": [], "returning": [], "reads_pods": True}
     result = outlook.of_cluster(ClusterState(nodes, (), (), (), NOW), order, ["w5", "w6"], ["w2", "w7"])
     assert (sorted(result["nodes"]), result["gone"]) == (NAMES[:4], ["w6", "w7"])
