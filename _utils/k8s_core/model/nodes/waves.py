@@ -49,7 +49,7 @@ class Forecast(TypedDict):
     blockers: list[Blocker]
     proves: bool  # the next wave is a canary whose pods are as telling as any in its pool
     late: list[str]  # the examined candidates that are blocked, or whose drain may have to wait
-    placeless: dict[str, list[str]]  # by node of the next wave, the workloads whose pods will have no place
+    placeless: dict[str, list[str]]  # by examined candidate, the workloads whose pods would have no place
 
 
 def plan(cluster: ClusterState, order: WaveOrder, only_next: bool = False) -> Forecast:
@@ -66,13 +66,12 @@ def plan(cluster: ClusterState, order: WaveOrder, only_next: bool = False) -> Fo
         "blockers": found,
         "proves": not planner.proofs.isdisjoint(first),
         "late": [name for name in names if name in planner.late],
-        "placeless": {name: keys for name in first if (keys := _placeless(planner.disruptions.get(name)))},
+        "placeless": {name: keys for name, own in planner.disruptions.items() if (keys := _placeless(own))},
     }
 
 
-def _placeless(disruption: Disruption | None) -> list[str]:
-    pods = disruption.having(Fate.HAS_NO_PLACE) if disruption else []
-    return sorted({pod.workload.key for pod in pods if pod.workload})
+def _placeless(disruption: Disruption) -> list[str]:
+    return sorted({pod.workload.key for pod in disruption.having(Fate.HAS_NO_PLACE) if pod.workload})
 
 
 class _Planner:
