@@ -1,12 +1,12 @@
 """
-The master's costs of a rollout with nothing to do, and of a whole change, by the number of workers. Needs no lab.
+Measures the master's costs of a deploy with nothing to do, by the number of workers. It needs no lab.
 
 Pillar validation, engine, transport, certificates and record are the real ones. Minions and Salt's event bus are simulated.
 """
 
 import argparse
 import collections
-import json
+import gc
 import re
 import statistics
 import tempfile
@@ -14,7 +14,10 @@ import time
 import tracemalloc
 from pathlib import Path
 from types import SimpleNamespace
+from typing import NamedTuple
 from unittest import mock
+
+import salt.payload
 
 from k8s_core.master.backup import transfer
 from k8s_core.master.engine import loop
@@ -22,10 +25,17 @@ from k8s_core.master.engine.reporter import Reporter
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import summary
-from k8s_core.master.workflows import deploy
+from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.runs.request import Request, Workflow
-from tests.support import calls
 from tests.support.simulated import simulated_age, simulated_data, simulated_pillar, simulation
+
+JOB_S = 2  # that pass on the simulated clock for each job, since the record is also saved when it gets old
+
+
+class Cost(NamedTuple):
+    jobs: int
+    seconds: float  # of the processor
+    written: int  # bytes
 
 
 def bootstrap(directory, count):
@@ -41,9 +51,21 @@ def bytes_written():
     return int(re.search(r"wchar: (\d+)", Path("/proc/self/io").read_text())[1])
 
 
-def roll_out(cluster, responses, ending="Nothing to do."):
+def respond(cluster, jid, job):
+    """Return the packed events of the minions by their tags. As in Salt, each repeats the arguments of the job."""
+    nodes, function, arguments, keywords = salt.payload.loads(job)
+    cluster.wait(JOB_S)
+    if function == "state.sls":
+        returns = cluster.apply(nodes, arguments[0].split(","), keywords["pillar"], keywords["test"])
+    else:
+        returns = cluster.call(nodes, function, *arguments, **keywords)
+    shared = {"jid": jid, "fun": function, "fun_args": [*arguments, keywords]}
+    return {f"salt/job/{jid}/ret/{node}": salt.payload.dumps({"id": node, "return": returns[node], **shared}) for node in returns}
+
+
+def run(cluster, request, responses):
     """
-    Run a deploy, and return its jobs, processor time and bytes written, without the time of the simulation.
+    Run a command, and return its record and what it has cost the master. The time of the simulation is left out.
 
     The simulation computes each of the ``responses`` only once.
     """
@@ -56,62 +78,56 @@ def roll_out(cluster, responses, ending="Nothing to do."):
             self._client = SimpleNamespace(opts={"timeout": 5, "gather_job_timeout": 10}, destroy=lambda: None)
 
         def _publish(self, nodes, function, arguments, keywords):
-            jid, cluster.view = str(len(jobs)), self.view
-            jobs.append(calls.opened(function, arguments, keywords)[0])
+            jid, cluster.view, job = str(len(jobs)), self.view, salt.payload.dumps([nodes, function, arguments, keywords])
+            jobs.append(function)
             if jid not in responses:
                 began = time.process_time()
-                returns = cluster.call(nodes, function, *arguments, **keywords)
-                responses[jid] = {node: json.dumps({"id": node, "jid": jid, "return": value}) for node, value in returns.items()}
+                responses[jid] = respond(cluster, jid, job)
                 simulated_s.append(time.process_time() - began)
-            events.extend((f"salt/job/{jid}/ret/{node}", data) for node, data in responses[jid].items())
+            events.extend(responses[jid].items())
             return jid
 
         def _next_event(self):
             tag, data = events.popleft()
-            return tag, json.loads(data)
+            return tag, salt.payload.loads(data)
 
-    declaration, request = simulated_pillar.Pillar(cluster), Request(Workflow.DEPLOY)
-    reporter = Reporter("1", "rollout", request, lambda line: None, print)
-    began, written = time.process_time(), bytes_written()
+    workflow, declaration = WORKFLOWS[request.workflow], simulated_pillar.Pillar(cluster)
     with (
         mock.patch.object(loop, "Transport", Simulated),
         mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys),
         mock.patch.multiple(transfer, **simulated_data.TRANSFER),
         simulated_age.installed(),
         simulated_data.movable_part(cluster.directory),
+        cluster.clock(),
     ):
-        loop.run(deploy.DEPLOY, request, declaration, reporter)
-    assert (text := summary.summary(reporter.record)).count(ending) and "Scheduled backups lack" not in text, text
-    return len(jobs), time.process_time() - began - sum(simulated_s), bytes_written() - written
+        reporter = Reporter("1", workflow.noun, request, lambda line: None, print)
+        gc.collect()
+        gc.freeze()  # a master does not hold the simulation, so its collector does not visit that
+        began, written = time.process_time(), bytes_written()
+        loop.run(workflow.phases, request, declaration, reporter)
+        cost = Cost(len(jobs), time.process_time() - began - sum(simulated_s), bytes_written() - written)
+        gc.unfreeze()
+    text = summary.summary(reporter.record)
+    assert not reporter.record["failures"] and "Scheduled backups lack" not in text, text
+    return cost, reporter.record
 
 
-def change(cluster, count):
-    pods = cluster.config["worker"]["files"]["kubelet.yaml"].get("maxPods", 110)
-    cluster.declare(worker={"files": {"kubelet.yaml": {"maxPods": pods + 1}}})
-    return roll_out(cluster, {}, f": {count} components changed")
+def idle(cluster, responses):
+    cost, record = run(cluster, Request(Workflow.DEPLOY), responses)
+    assert "Nothing to do." in summary.summary(record)
+    return cost
 
 
 def peak_bytes(case):
     tracemalloc.start()
-    roll_out(*case)
+    idle(*case)
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     return peak
 
 
-def medians(runs, measure, cases):
-    """Measure the cases in turn, and return the median of each figure by case."""
-    rounds = [{count: measure(count) for count in cases} for _ in range(runs)]
-    return {count: [*map(statistics.median, zip(*(figures[count] for figures in rounds), strict=True))] for count in cases}
-
-
-def show(title, heading, rows):
-    print(f"{title}:\n\n| workers | jobs | processor time | {heading} |\n|---|---|---|---|")
-    _, base_s, base_bytes = next(iter(rows.values()))
-    for count, (jobs, seconds, size) in rows.items():
-        cells = f"{seconds:.1f} s ({seconds / base_s:.1f}×) | {size / (1 << 20):.1f} MiB ({size / base_bytes:.1f}×)"
-        print(f"| {count:,} | {jobs:,.0f} | {cells} |")
-    print(flush=True)
+def median(costs):
+    return Cost(*map(statistics.median, zip(*costs, strict=True)))
 
 
 def main():
@@ -121,10 +137,13 @@ def main():
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         cases = {count: (bootstrap(Path(directory, f"pki-{count}"), count), {}) for count in options.workers}
-        idle = medians(options.runs, lambda count: roll_out(*cases[count]), cases)
-        show("Nothing to do", "memory", {count: (*idle[count][:2], peak_bytes(case)) for count, case in cases.items()})
-        changes = medians(options.runs, lambda count: change(cases[count][0], count), cases)
-        show("A change of kubelet.yaml, one worker at a time", "written", changes)
+        rounds = [{count: idle(*case) for count, case in cases.items()} for _ in range(options.runs)]
+        rows = {count: (median([own[count] for own in rounds]), peak_bytes(case)) for count, case in cases.items()}
+    print("| workers | jobs | processor time | memory |\n|---|---|---|---|")
+    base, base_bytes = next(iter(rows.values()))
+    for count, (cost, size) in rows.items():
+        memory = f"{size / (1 << 20):.1f} MiB ({size / base_bytes:.1f}×)"
+        print(f"| {count:,} | {cost.jobs:,.0f} | {cost.seconds:.1f} s ({cost.seconds / base.seconds:.1f}×) | {memory} |")
 
 
 if __name__ == "__main__":

@@ -30,7 +30,12 @@ from tests.support import ROOT
 
 DEFAULTS = TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
 FORMULA = SimpleNamespace(
-    saltenv="base", minion_digests={}, defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: []
+    saltenv="base",
+    sealer="",
+    minion_digests={},
+    defaults=DEFAULTS,
+    matches=lambda digests: True,
+    install=lambda transport, nodes: [],
 )
 UNRENDERED = "/srv/pillar/cluster.sls, line 3: a tab, where YAML allows only spaces."
 

@@ -314,7 +314,7 @@ class Cluster:
             simulated_pillar.cached(),
             simulated_keys.cached(),
             simulated_data.movable_part(self.directory),
-            self._clock(),
+            self.clock(),
             _calendar(self.age),
         ):
             try:
@@ -398,7 +398,7 @@ class Cluster:
         """Let the certificates grow old, until the first one has twelve hours left."""
         self.age += self.time_left() - datetime.timedelta(hours=12)
 
-    def _clock(self):
+    def clock(self):
         return mock.patch.multiple(
             time, time=self.now, monotonic=self.now, sleep=self.wait, gmtime=lambda at=None: REAL_GMTIME(at or self.now())
         )
