@@ -72,6 +72,13 @@ def create(path: str, text: str, mode: str = "0600") -> None:
     write(path, text, mode)
 
 
+def append(path: str, text: str) -> None:
+    """Add text to the end of a file that exists, and flush it to disk."""
+    with naming(path), open(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC), "w", **EXACTLY) as file:
+        file.write(text)
+    sync(path)
+
+
 def make_directories(path: str) -> None:
     """Make a directory and its missing parents. Only their owner may enter them; ``os.makedirs`` would leave the parents open."""
     if path and not os.path.isdir(path):

@@ -160,6 +160,7 @@ class Machine:
     on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
     requires_reboot: bool | None = None  # None: always
     patches: int = 0  # how often it got an SLS of the operator's
+    patch_version: str = ""  # of the last one
     data: int | None = None  # the index of the etcd whose data it has
     damaged: bool = False  # these data
     note: dict = field(default_factory=dict)  # of the last restore
@@ -267,6 +268,7 @@ class Cluster:
         self.responses, self.backup_error = dict(RESPONSES), ""
         self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
         self.rebuild_s, self.rebuilt_at = 0, 0  # likewise for replicated storage, which only a site's condition notices
+        self.sls_versions = {}  # for an SLS of the operator's that was edited, the SLS that it acts as; None if it does not render
         self.budgets, self.update_s = [], 0  # PodDisruptionBudgets, and how long the update of a node takes
         self.workloads, self.watcher = simulated_workloads.Workloads(), watcher.Watcher()
         self.policies = []  # the namespaces in which a NetworkPolicy denies all traffic
@@ -594,6 +596,7 @@ class Cluster:
             "k8s_node.boot_status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
             "k8s_operation.resume": lambda node, **_: self.boot(node) or True,
             "k8s_operation.reboot": self._reboot,
+            "k8s_node.fingerprint": self._fingerprint,
             "k8s_node.needs_reboot": lambda node, **_: self.machines[node].requires_reboot is not False,
             "k8s_controller.diagnose": self._diagnose,
             "k8s_controller.issuers": lambda node, *_, **__: self._live_settings(node)[0].get("service-account-issuer"),
@@ -616,6 +619,12 @@ class Cluster:
         responses = {node: handler(node, *arguments, **keywords) for node in takers}
         self.trace.sent(function)
         return {node: response for node, response in responses.items() if node != victim}
+
+    def _fingerprint(self, node, sls, known, **_):
+        """The states differ after each patch, as with Jinja that reads the kernel's release."""
+        versions = {f"salt://{name}": self.sls_versions.get(name, name) for name in sls}
+        states = "" if None in versions.values() else f"{versions} after {self.machines[node].patches}"
+        return {"files": {url: str(version) for url, version in versions.items()}, "listing": "", "pillar": "", "states": states}
 
     def _inspect(self, node, recipient, **_):
         machine = self.machines[node]
@@ -739,6 +748,8 @@ class Cluster:
         state = {"result": True, "changes": {}, "comment": ""}
         takers, _ = self._begin_job(nodes)
         self.served = self.has_quorum() and bool(self.running(API) & {*self.controllers})
+        if any(self.sls_versions.get(name, name) is None for name in sls):
+            return {node: ["Rendering SLS failed"] for node in takers}
         try:
             if self.trace.is_due("fail") and not self.trace.errors:
                 raise Refused("the injected failure")
@@ -747,7 +758,8 @@ class Cluster:
                     self._apply(takers, name.partition(".")[2], pillar)
                 for node in () if name.startswith("kubernetes_controller") else takers:
                     self.machines[node].patches += 1
-                    self.kubelets.patch(node, name)
+                    self.machines[node].patch_version = self.sls_versions.get(name, name)
+                    self.kubelets.patch(node, self.machines[node].patch_version)
         except Refused as exc:
             state |= {"result": False, "comment": str(exc)}
         return {node: {"state": state} if self._responding([node]) else None for node in nodes}

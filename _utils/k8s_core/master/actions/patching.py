@@ -50,7 +50,9 @@ def apply_sls(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
     """Apply the operator's SLS while the machines still serve."""
     minions, sls = [member.node.minion for member in wave], run.request.reboot.sls
     if sls:
-        yield ApplyOwn(f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, wave=wave)
+        yield ApplyOwn(
+            f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, wave=wave, progress=run.kept(Patching).progress
+        )
     if sls and not run.test and minions[0] in run.config["controllers"]:
         yield from check_controllers(run, minions)
 
@@ -115,7 +117,7 @@ class Patching(Action):
         yield from apply_sls(run, self, wave)
         yield from find_due(run, self, wave)
         if minions := [member.node.minion for member in wave if member.drain == "yes"]:
-            self.progress.boot_ids |= dict.fromkeys(minions, "")  # for the summary; a dry run saves nothing
+            self.progress.note_boot_ids(run, dict.fromkeys(minions, "planned"))  # for the summary; a dry run saves nothing
             result = Result(f"{some(minions)} would be rebooted.", Outcome.PLANNED, dict.fromkeys(minions, "reboot"))
             yield Report(f"Reboot {some(minions)}", result, about="reboot")
         yield from record_done(run, self, wave)

@@ -5,16 +5,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.actions.reboot_progress import RebootProgress
+from k8s_core.master.actions import corrections
+from k8s_core.master.actions.reboot_progress import MachineProgress, RebootProgress
 from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.minions.remote import Replies
-from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes import aside, jobs
 from k8s_core.master.nodes.wording import leave_out, some, subject
-from k8s_core.master.roll import (
-    trials,
-)
+from k8s_core.master.roll import trials
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.node_reports import BootStatus
 from k8s_core.model.nodes.progress import Wave, outcome
@@ -44,18 +43,33 @@ class ApplyOwn(jobs.ApplyOnNodes):
     """Applies the operator's own SLS, which are not part of the formula. A worker on which a state fails leaves its wave."""
 
     wave: Wave = field(kw_only=True)
+    progress: RebootProgress = field(kw_only=True)
     prefix = ""
 
     def execute(self, run: Run) -> Result:
         for member in self.wave:
             trials.begin(run, member)
+        if not run.test:
+            self._begin(run)
         result, errors = self.tolerantly(run)
+        run.kept(aside.AsideList).patched.update(member.name for member in self.wave if member.node.minion not in errors)
         is_invalid = any(isinstance(response, list) for response in result.responses.values())  # it does not render
         if not errors or is_invalid or run.test or self.machines[0] in run.config["controllers"]:
             return result
         for member in (member for member in self.wave if member.node.minion in errors):
             member.trouble = Failed(f"{', '.join(self.sls)} has failed there: {errors[member.node.minion]}")
         return jobs.without(result, errors)
+
+    def _begin(self, run: Run) -> None:
+        """
+        Record what the machines are about to get. A reboot that they had before no longer counts.
+
+        An edit between the fingerprint and the state run thus causes at most one more reboot, and never hides a correction.
+        """
+        taken = corrections.fingerprints(run, dict.fromkeys(self.machines, ()))
+        run.stop_if_requested()
+        invalid = {minion for minion, own in taken.items() if not own["states"]}  # such SLS change nothing
+        self.progress.note(run, {minion: MachineProgress(taken.get(minion)) for minion in self.machines if minion not in invalid})
 
 
 @dataclass(frozen=True)
@@ -89,11 +103,10 @@ class RebootStep(Step):
         lost = {
             minion: f"did not return within {timeout_s} s. {_state(replies, minion)}. Check its console." for minion in pending
         }
-        stayed = [own for own in minions if own not in lost and statuses[own]["boot_id"] == self.progress.boot_ids[own]]
+        stayed = [own for own in minions if own not in lost and statuses[own]["boot_id"] == self.progress[own].boot_id]
         for minion in stayed:
             _start(run, minion)
-            del self.progress.boot_ids[minion]
-            self.progress.save(run)
+            self.progress.note_boot_ids(run, {minion: ""})
         return stayed, lost
 
 
@@ -125,7 +138,7 @@ class Reboot(RebootStep):
         for member in self.wave:
             trials.begin(run, member)
         troubles = self._begin(run)
-        began, minions = time.monotonic(), [minion for minion in self.machines if minion in self.progress.boot_ids]
+        began, minions = time.monotonic(), [minion for minion in self.machines if self.progress[minion].boot_id]
         stayed, lost = self.await_boots(run, minions) if minions else ([], {})
         troubles = dict.fromkeys(stayed, "did not reboot. See `journalctl -u kubernetes-reboot` there.") | troubles
         if (controller := self.machines[0]) in run.config["controllers"] and (lost or troubles):
@@ -150,11 +163,7 @@ class Reboot(RebootStep):
         with run.transport.limited(jobs.QUESTION_S):
             statuses = run.transport.ask(self.machines, remote.node.boot_status()).checked(BootStatus)
         boot_ids, errors = {minion: own["boot_id"] for minion, own in statuses.results.items()}, statuses.errors
-        for minion in errors:
-            self.progress.boot_ids.pop(minion, None)
-        self.progress.boot_ids |= boot_ids
-        self.progress.times |= dict.fromkeys(boot_ids, time.time())
-        self.progress.save(run)
+        self.progress.note_boot_ids(run, dict.fromkeys(errors, "") | boot_ids)
         if (controller := self.machines[0]) in run.config["controllers"] and boot_ids:
             call = remote.operation.reboot(boot_ids[controller], options(run.config).pillar())
             errors |= run.transport.ask([controller], call, "shut down gracefully").failures
@@ -220,10 +229,7 @@ class MarkDone(RebootStep):
     """Records that machines are done, so that a resumed reboot skips them."""
 
     def execute(self, run: Run) -> Result:
-        self.progress.done += self.machines
-        self.progress.times = dict.fromkeys(self.machines, time.time()) | self.progress.times
-        if not run.test:
-            self.progress.save(run)
+        self.progress.note_done(run, self.machines)
         return Result("Noted.")
 
 
@@ -239,11 +245,11 @@ class Finish(Step):
         progress, groups = self.progress, dict[str, list[str]]()
         left_out = {node.minion for node in run.nodes if node.name in run.set_aside or node.is_skipped}
         for minion in (minion for minion in progress.nodes if minion not in left_out):
-            if minion not in progress.done and not run.test:
+            if not (progress[minion].is_done or run.test):
                 groups.setdefault("Left out", []).append(minion)
-            elif minion not in progress.boot_ids:
+            elif not progress[minion].boot_id:
                 groups.setdefault("No reboot is required on", []).append(minion)
-            elif self.earlier.get(minion) == progress.boot_ids[minion]:
+            elif self.earlier.get(minion) == progress[minion].boot_id:
                 groups.setdefault("An earlier run rebooted", []).append(progress.when(minion))
             else:
                 groups.setdefault("Would reboot" if run.test else "Rebooted", []).append(minion)

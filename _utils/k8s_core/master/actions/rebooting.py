@@ -1,15 +1,15 @@
 """This module has the phases of a rolling reboot of the controllers and the declared workers."""
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
-from k8s_core.master.actions import patching, reboot_progress
+from k8s_core.master.actions import corrections, patching, reboot_progress
 from k8s_core.master.actions.reboot import Finish, Recover, Settle, StartComponents
 from k8s_core.master.actions.reboot_progress import RebootProgress
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Phase, Run, Step, phase, question, refusal, warning
+from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import aside, inventory
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.roll import (
@@ -25,8 +25,9 @@ from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.types import Config
 from k8s_core.model.nodes import node_health, node_reports, trial
 from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.patch import Comparison
 from k8s_core.model.nodes.progress import NodeProgress
-from k8s_core.model.runs.operation import Operation, OperationKind
+from k8s_core.model.runs.operation import OperationKind
 from k8s_core.model.runs.result import Result
 from k8s_core.model.util import globs, messages
 
@@ -60,7 +61,7 @@ def _skipped(run: Run) -> set[str]:
 @phase("Check the controllers")
 def check_controllers(run: Run) -> Iterator[Step]:
     """Check that the cluster would survive a reboot. First wait for the machine at which an earlier run was interrupted."""
-    earlier = run.keep(RebootProgress.of(operations.find(run, OperationKind.REBOOT)))
+    earlier = run.keep(RebootProgress.load(run))
     machines, controllers = _machines(run.config), list(run.config["controllers"])
     earlier.nodes = [minion for minion in earlier.nodes if minion in machines]
     skipped = _skipped(run) - {*controllers}
@@ -82,74 +83,106 @@ def reboot(run: Run) -> Iterator[Step]:
 
     Resume the earlier reboot if it has the same selection, however old it is. Otherwise start over.
     """
-    earlier, request, selection = run.kept(RebootProgress), run.request, reboot_progress.selection(run.request)
+    earlier, selection = run.kept(RebootProgress), reboot_progress.selection(run.request)
     controllers, selected = run.config["controllers"], _named(run) or _machines(run.config)
     leaders = [minion for minion, status in run.cluster.controllers.items() if status.get("member", {}).get("leads")]
-    order, again = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders)), []
+    order = sorted(dict.fromkeys(selected), key=lambda minion: (minion not in controllers, minion in leaders))
     if earlier.selection == selection and earlier.nodes:
-        # Ask each machine again: only its operating system knows whether a reboot is required, and that may have changed.
-        again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
-        progress = replace(
-            earlier, nodes=order, done=[minion for minion in earlier.done if minion in order and minion not in again]
-        )
-        if progress.done and earlier.is_stale(time.time()):
-            text = f"{some(map(progress.when, progress.done))}: not rebooted again, and so without any later update."
-            yield warning("Continue the unfinished reboot", f"{text} To include them, repeat the command once it has finished.")
+        progress = replace(earlier, nodes=order)
     else:
         progress = RebootProgress(selection, order)
         if earlier.nodes:
             done, left = some(map(earlier.when, earlier.done)) or "no machine", some(earlier.remaining) or "none"
             text = f"An unfinished reboot completed {done}, and left {left}. This one takes other arguments, so it starts over."
             yield warning("Discard the unfinished reboot", text)
-    yield from _steps(run, progress, earlier.interrupted, again)
+    yield from _steps(run, progress, earlier.interrupted)
 
 
-def _steps(run: Run, progress: RebootProgress, interrupted: list[str], again: list[str]) -> Iterator[Step]:
-    rebooted, members = dict(progress.boot_ids), patching.machines(run, [*progress.nodes, *interrupted])
-    action, skipped, wanted = run.keep(patching.Patching(progress)), _skipped(run), run.request.reboot
+@dataclass(frozen=True)
+class RebootPlan:
+    """Sorts the machines of a reboot by what this run does with them. Those that the operator skips are in no list."""
+
+    members: dict[str, Node]  # all machines, by minion
+    comparison: Comparison  # of the SLS with those that earlier runs have applied
+    waiting: list[NodeProgress] = field(default_factory=list)  # for their wave
+    silent: list[Node] = field(default_factory=list)  # they are due, and cannot be reached
+    idle: list[str] = field(default_factory=list)  # they have no SLS to get, and require no reboot
+    awaited: list[str] = field(default_factory=list)  # an earlier run has told them to reboot
+    kept: list[str] = field(default_factory=list)  # an earlier run has completed them
+
+
+def _plan(run: Run, progress: RebootProgress, members: dict[str, Node]) -> RebootPlan:
+    """Decide which machines are due. Of those that an earlier run has reached, only some are due again."""
+    wanted, skipped = run.request.reboot, _skipped(run)
+    plan = RebootPlan(members, corrections.compare(run, progress, members, skipped))
+    selected = [members[minion] for minion in progress.nodes if minion not in skipped]
+    required, _ = patching.requiring(run, [node for node in selected if not node.error])
+    again = {*plan.comparison.outdated}
+    if wanted.if_required:  # only its system knows whether it needs a reboot, so a repetition costs no needless one
+        again |= required | {minion for minion in plan.comparison.unknown if not members[minion].error}
+    for node in selected:
+        if not (progress[node.minion].is_due or node.minion in again):
+            (plan.kept if progress[node.minion].is_done else plan.awaited).append(node.minion)
+        elif node.error:
+            plan.silent.append(node)
+        elif node.minion in required or wanted.sls or patching.Patching.name in node.unverified:
+            plan.waiting.append(NodeProgress(node, "yes" if node.minion in required else "maybe"))
+        else:
+            plan.idle.append(node.minion)
+    return plan
+
+
+def _name_unrepeated(run: Run, progress: RebootProgress, plan: RebootPlan) -> Iterator[Step]:
+    """Warn of the machines that are not taken again, although they may lack something."""
+    unknown = [minion for minion in (*plan.kept, *plan.awaited) if minion in plan.comparison.unknown]
+    yield from corrections.name_unknown(run, unknown)
+    if plan.kept and progress.is_stale(time.time()):
+        text = f"{some(map(progress.when, plan.kept))}: not rebooted again, and so without any later update."
+        yield warning("Continue the unfinished reboot", f"{text} To include them, repeat the command once it has finished.")
+
+
+def _steps(run: Run, progress: RebootProgress, interrupted: list[str]) -> Iterator[Step]:
+    members, action = patching.machines(run, [*progress.nodes, *interrupted]), run.keep(patching.Patching(progress))
     for node in (members[minion] for minion in interrupted if any(other.is_ready for other in run.nodes)):
         if node.cordon == "formula" and not node.notes["trial"]:  # release 1.1 kept no baseline
             node.notes["trial"] = trial.assumed(action.name, action.name, "kubelet", node_health.READY)
-    left = [minion for minion in progress.remaining if minion not in skipped]
-    due = [members[minion] for minion in left if minion in again or minion not in rebooted]
-    required, _ = patching.requiring(run, [node for node in due if not node.error])
+    plan = _plan(run, progress, members)
+    yield from _name_unrepeated(run, progress, plan)
     run.keep(aside.AsideList(lambda run: _repetition(run, members.values())))
     if run.request.confirm:  # the question has the list, too
         run.fail_later(aside.failure)
-    aside.add(run, {node.name: node.error for node in due if node.error})
-    idle = [
-        node.minion for node in due if not (node.error or node.minion in required or wanted.sls or action.name in node.unverified)
-    ]
-    waiting = [
-        NodeProgress(node, "yes" if node.minion in required else "maybe")
-        for node in due
-        if not node.error and node.minion not in idle
-    ]
-    reboots = Roll(action, [*waiting], batch_size=run.request.batch_size or 1)
+    aside.add_lacking(run, action.name, {node.name: node.error for node in plan.silent})
+    reboots = Roll(action, [*plan.waiting], batch_size=run.request.batch_size or 1)
     # A machine at which an earlier run ended may be down, and only a confirmed run waits for it.
     if (run.request.confirm or not interrupted) and (errors := preflight.screen(run, reboots).errors):
         yield preflight.refuse(run, errors, "No machine was rebooted.")
     elif not run.request.confirm:
-        yield _question(run, progress, reboots, [minion for minion in left if members[minion] not in due])
+        yield _question(run, progress, plan, reboots)
     else:
-        troubled = [
-            member.node
-            for member in waiting
-            if member.node.api and not (member.node.works or node_reports.lacks_only_network(member.node.api))
-        ]
-        yield from cordons.lift_leftovers(run)  # before the next drain, whose pods need the room
-        yield from [patching.skip(run, idle)] if idle else ()
-        # A machine that has rebooted keeps its trial, and the roll checks that first.
-        if finished := [minion for minion in left if minion in idle or members[minion] not in due]:
-            yield patching.mark_done(progress, finished)
-        yield from loop.steps(run, reboots)
-        yield from debts.remaining(run)
-        if troubled := [node for node in troubled if node.minion in progress.done and not run.test]:
-            yield CheckMended(f"Check whether the reboot has mended {some(node.name for node in troubled)}", troubled)
-        yield Finish("Finish the reboot", progress, rebooted)
-        if run.operation and run.set_aside and not run.test:  # or the next patch day would take only these nodes
-            yield operations.End("Record the end of the operation", run.operation)
-        yield from aside.name_skipped(run)
+        yield from _carry_out(run, progress, plan, reboots)
+
+
+def _carry_out(run: Run, progress: RebootProgress, plan: RebootPlan, reboots: Roll) -> Iterator[Step]:
+    rebooted = {minion: machine.boot_id for minion, machine in progress.machines.items()}
+    nodes = [member.node for member in plan.waiting]
+    troubled = [node for node in nodes if node.api and not (node.works or node_reports.lacks_only_network(node.api))]
+    yield from corrections.name_outdated([node.minion for node in nodes if node.minion in plan.comparison.outdated])
+    yield from cordons.lift_leftovers(run)  # before the next drain, whose pods need the room
+    yield from [patching.skip(run, plan.idle)] if plan.idle else ()
+    # A machine that has rebooted keeps its trial, and the roll checks that first.
+    if finished := [*plan.awaited, *plan.idle]:
+        yield patching.mark_done(progress, finished)
+    for minion in finished:
+        aside.forget(run, plan.members[minion], aside.REBOOT)
+    yield from loop.steps(run, reboots)
+    yield from debts.remaining(run)
+    if troubled := [node for node in troubled if progress[node.minion].is_done and not run.test]:
+        yield CheckMended(f"Check whether the reboot has mended {some(node.name for node in troubled)}", troubled)
+    corrections.remember_outdated(run, progress, plan.members, plan.comparison)
+    yield Finish("Finish the reboot", progress, rebooted)
+    if run.set_aside and not run.test and (unfinished := operations.find(run, OperationKind.REBOOT)):
+        yield operations.End("Record the end of the operation", unfinished)  # or the next patch day would take only these nodes
+    yield from aside.name_skipped(run)
 
 
 def _repetition(run: Run, members: Iterable[Node]) -> str:
@@ -175,14 +208,15 @@ class CheckMended(Step):
         return Result(f"{some(node.name for node in members)} still does not work.")
 
 
-def _question(run: Run, progress: RebootProgress, reboots: Roll, awaited: list[str]) -> Step:
+def _question(run: Run, progress: RebootProgress, plan: RebootPlan, reboots: Roll) -> Step:
     """Return the step that shows the whole reboot, and asks the operator to confirm it."""
     forecast = loop.forecast(run, reboots)
     planned = {name for wave in forecast["waves"] for name in wave}
     members = {member.node.minion: member.node for member in reboots.members if member.name in planned}
     aside.add(run, preflight.joined(preflight.screen(run, reboots).troubles))
     lines = [
-        *_describe(run, progress, members, awaited),
+        *_describe_resumption(progress, plan, members),
+        *_describe(run, progress, members),
         *wave_progress.describe(reboots.action.name, forecast),
         *aside.lines(run),
     ]
@@ -195,15 +229,20 @@ def _question(run: Run, progress: RebootProgress, reboots: Roll, awaited: list[s
     return replace(step, result=replace(step.result, fields=fields))
 
 
-def _describe(run: Run, progress: RebootProgress, members: dict[str, Node], awaited: list[str]) -> list[str]:
+def _describe_resumption(progress: RebootProgress, plan: RebootPlan, due: Collection[str]) -> Iterator[str]:
+    """Yield the lines that say what happens to the machines that an earlier run has reached."""
+    if plan.kept:
+        yield f"This continues an unfinished reboot, which has completed {some(map(progress.when, plan.kept))}."
+    if plan.awaited:
+        yield f"It first waits for {some(plan.awaited)}, and reboots it only if it has not rebooted yet."
+    if outdated := [minion for minion in due if minion in plan.comparison.outdated]:
+        yield corrections.describe(outdated, MAX_NAMED)
+
+
+def _describe(run: Run, progress: RebootProgress, members: dict[str, Node]) -> list[str]:
     """Return the lines that say which machines are rebooted, and how."""
     wanted, count, due = run.request.reboot, len(run.config["controllers"]), [*members]
-    done = some(map(progress.when, progress.done))
     lines = []
-    if done:
-        lines.append(f"This continues an unfinished reboot, which has completed {done}.")
-    if awaited:
-        lines.append(f"It first waits for {some(awaited)}, and reboots it only if it has not rebooted yet.")
     controllers = [minion for minion in due if minion in run.config["controllers"]]
     if controllers:
         lines.append(f"These controllers are shut down gracefully and rebooted, one at a time: {', '.join(controllers)}.")
@@ -230,8 +269,16 @@ def _describe(run: Run, progress: RebootProgress, members: dict[str, Node], awai
 @phase("Start the components")
 def start_interrupted(run: Run) -> list[Step]:
     """Start the components of the machine at which a reboot is abandoned."""
-    interrupted = RebootProgress.of(run.kept(Operation)).interrupted
+    interrupted = RebootProgress.load(run).interrupted
     return [StartComponents(f"Start the components on {minion}", minion) for minion in interrupted]
 
 
-release_nodes = Phase("Release the drained nodes", patching.release)
+@phase("Release the drained nodes")
+def release_nodes(run: Run) -> Iterator[Step]:
+    """Return the nodes of an abandoned reboot to service. Its SLS may be the reason, so the status no longer advises them."""
+    progress = RebootProgress.load(run)
+    yield from patching.release(run)
+    selected, sls = {*progress.nodes}, {*progress.selection.get("sls", ())}
+    for node in run.nodes:
+        if (note := node.notes["aside"].get(aside.REBOOT)) and node.id in selected and {*note["sls"]} <= sls:
+            aside.drop(run, node, aside.REBOOT)

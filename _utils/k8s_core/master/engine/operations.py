@@ -28,6 +28,7 @@ from k8s_core.model.util import clock
 from k8s_core.system import files
 
 FILE = "operation.json"
+REBOOT_JOURNAL = "reboot.jsonl"  # the progress of the unfinished reboot
 FORMER_REBOOT = "reboot.json"  # written by release 1.0.0
 MAX_DONE = 6  # how many completed steps the record keeps for an operation
 
@@ -200,6 +201,8 @@ def end(run: Run, operation: Operation) -> None:
     recorded = _load(run)
     if any(_is_same(other, operation) for other in recorded):
         _write(run, [other for other in recorded if not _is_same(other, operation)])
+    if operation.kind is OperationKind.REBOOT:
+        files.remove(path(run, REBOOT_JOURNAL))
     if run.operation and _is_same(run.operation, operation):
         run.operation = None
 
@@ -328,18 +331,19 @@ def _began(marks: Mapping[str, Mapping[str, Any]], names: Iterable[str]) -> floa
     return 0
 
 
-def _path(run: Run, name: str = FILE) -> str:
+def path(run: Run, name: str = FILE) -> str:
+    """Return the path of the record, or of a file beside it."""
     return os.path.join(run.declaration.record_dir(run.request.cluster), name)
 
 
 def _load(run: Run) -> list[Operation]:
     operations = []
-    for fields in files.load(_path(run)).get("operations", ()):
+    for fields in files.load(path(run)).get("operations", ()):
         with suppress(KeyError, TypeError, ValueError):
             operations.append(_migrated(Operation(**{**fields, "kind": OperationKind(fields["kind"])})))
-    former = files.load(_path(run, FORMER_REBOOT))
+    former = files.load(path(run, FORMER_REBOOT))
     if former.get("command") and all(operation.kind is not OperationKind.REBOOT for operation in operations):
-        moment, resume = os.path.getmtime(_path(run, FORMER_REBOOT)), former["command"].removesuffix(" confirm=True")
+        moment, resume = os.path.getmtime(path(run, FORMER_REBOOT)), former["command"].removesuffix(" confirm=True")
         times = dict.fromkeys([*former.get("boot_ids", ()), *former.get("done", ())], moment)
         data = cast(Data, {**former, "times": times})
         operations.append(Operation(OperationKind.REBOOT, "reboot", resume, began=moment, updated=moment, data=data))
@@ -354,5 +358,5 @@ def _migrated(operation: Operation) -> Operation:
 
 
 def _write(run: Run, operations: Sequence[Operation]) -> None:
-    files.write(_path(run), json.dumps({"operations": [*map(asdict, operations)]}, indent=1) + "\n")
-    files.remove(_path(run, FORMER_REBOOT))
+    files.write(path(run), json.dumps({"operations": [*map(asdict, operations)]}, indent=1) + "\n")
+    files.remove(path(run, FORMER_REBOOT))

@@ -33,6 +33,11 @@ def is_corrected(earlier: Fingerprint, present: Fingerprint) -> bool:
     return is_edited and present["states"] != earlier["states"]
 
 
+def has_other_files(earlier: Fingerprint, later: Fingerprint) -> bool:
+    """Tell whether two machines have got different versions of a file."""
+    return any(later["files"].get(url, digest) != digest for url, digest in earlier["files"].items())
+
+
 def compare(earlier: Mapping[str, Fingerprint | None], present: Mapping[str, Fingerprint]) -> Comparison:
     """Compare fingerprints by machine. A machine that lacks one of its two counts as outdated if another machine is."""
     verdicts = {name: is_corrected(own, present[name]) for name, own in earlier.items() if own and name in present}

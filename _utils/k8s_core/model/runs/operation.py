@@ -62,7 +62,7 @@ class Data(TypedDict, total=False):
     names: list[str]
     until: str | None
 
-    # A reboot; ``Progress`` explains them
+    # A reboot that a release up to 1.3.0 has begun; ``RebootProgress`` reads them
     selection: RebootSelection
     nodes: list[str]
     boot_ids: dict[str, str]

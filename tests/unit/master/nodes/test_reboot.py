@@ -71,8 +71,8 @@ def test_stops_at_a_node_that_does_not_return(cluster):
         trace = run(cluster)
         ((message, _),) = trace.errors
         assert (message.startswith("c2 "), trace.text.count(f"  Next: {command}\n"), boots(cluster)) == (True, 1, [1, 1, 0])
-    assert progress(cluster)["done"] == ["c1"]
-    assert run(cluster, confirm=False).outcome is Outcome.UNCONFIRMED
+    preview = run(cluster, confirm=False)
+    assert (preview.outcome, "has completed c1 (" in preview.text) == (Outcome.UNCONFIRMED, True)
     cluster.machines["c2"].responds = True
     trace = run(cluster)
     assert re.fullmatch(r"An earlier run rebooted c1 \(\S+Z\), c2 \(\S+Z\)\. Rebooted c3\.", trace.results[-1].summary)
