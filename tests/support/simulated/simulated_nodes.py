@@ -442,6 +442,7 @@ class Nodes:
         self.boot(name)
         machine = self.cluster.machines[name]
         machine.boots += 1
+        machine.requires_reboot = machine.requires_reboot and False
         machine.responds = machine.is_on = machine.on_reboot == "boot"
         return True
 

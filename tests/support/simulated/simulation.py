@@ -268,7 +268,7 @@ class Cluster:
         self.responses, self.backup_error = dict(RESPONSES), ""
         self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
         self.rebuild_s, self.rebuilt_at = 0, 0  # likewise for replicated storage, which only a site's condition notices
-        self.sls_versions = {}  # for an SLS of the operator's that was edited, the SLS that it acts as; None if it does not render
+        self.sls_versions = {}  # for an edited SLS of the operator's, the SLS that it acts as; None if it does not render
         self.budgets, self.update_s = [], 0  # PodDisruptionBudgets, and how long the update of a node takes
         self.workloads, self.watcher = simulated_workloads.Workloads(), watcher.Watcher()
         self.policies = []  # the namespaces in which a NetworkPolicy denies all traffic
@@ -377,7 +377,7 @@ class Cluster:
         other.identity = master_settings.write(other.config_dir)
         for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs", "budgets", "coredns"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
-        other.add_on = copy.copy(self.add_on)
+        other.add_on, other.sls_versions = copy.copy(self.add_on), dict(self.sls_versions)
         other.workloads, other.watcher = copy.deepcopy((self.workloads, self.watcher))
         simulated_pillar.move(other, self.directory)
         other.declare()

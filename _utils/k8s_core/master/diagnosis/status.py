@@ -15,7 +15,7 @@ from k8s_core.master.diagnosis import schedule
 from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys, remote
-from k8s_core.master.nodes import endpoint, inventory, pod_network
+from k8s_core.master.nodes import endpoint, inventory, pod_network, reminders
 from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
@@ -162,6 +162,8 @@ class ShowStatus(Step):
         manages_dns = run.config["coredns"]["managed"]
         kubelets = node_findings.overview(run.nodes, servers)
         of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
+        if kubelets and not is_running:
+            of_nodes += reminders.of_debts(run, next(controller for controller, report in reports.items() if "nodes" in report))
         of_nodes += [("master", finding) for finding in (node_findings.of_dns(run.nodes, dns, manages_dns) if dns else ())]
         if kubelets is None and not problems and run.nodes.nodes:
             findings.append(causes.unknown("the nodes", "no API server has listed them"))

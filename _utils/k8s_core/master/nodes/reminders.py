@@ -1,17 +1,37 @@
 """This module reports what earlier runs have left undone, from the notes on the nodes. The status shows it."""
 
+import functools
 import shlex
 import time
 from collections.abc import Iterator, Sequence
 
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside
+from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Finding, RunnerCall
+from k8s_core.model.nodes import debts
+from k8s_core.model.nodes.debts import Debt
+from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.inventory import AsideNote, Node, NodeKind
 from k8s_core.model.runs.operation import OperationKind
 
 NAMING = ("nodes", "remove")  # the arguments that name nodes
+
+
+def of_debts(run: Run, controller: str) -> Iterator[tuple[str, Finding]]:
+    """Yield a finding for each workload that has not recovered from a drain. The controller is asked only if there are debts."""
+    owed = functools.reduce(debts.merged, (node.notes["debts"] for node in run.nodes if node.notes["debts"]), dict[str, Debt]())
+    if not owed:
+        return
+    replies = run.transport.ask([controller], remote.api.shortfalls(owed), give_up=run.deadline(run.request.timeout_s).is_over)
+    if controller not in replies.results:
+        yield "master", causes.unknown("the drained workloads", replies.failures.get(controller, ""))
+    for key, short in replies.results.get(controller, {}).items():
+        detail = f"{debts.describe(key, short).rstrip('.')}. Until it has recovered from the drain, no other node is drained."
+        finding = Finding(Cause.WORKLOAD_SHORT, detail, WorkloadKey.parse(key).namespace)
+        yield from ((node.id, finding) for node in run.nodes if key in node.notes["debts"])
 
 
 def of_set_aside(run: Run) -> Iterator[tuple[str, Finding]]:

@@ -82,6 +82,7 @@ class Cause(str, enum.Enum):
     NODE_SKEW = "NodeVersionSkew"
     NODE_CORDONED = "NodeLeftCordoned"
     NODE_SET_ASIDE = "NodeSetAside"
+    WORKLOAD_SHORT = "WorkloadNotRecovered"
     FLANNEL = "FlannelDown"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
@@ -165,6 +166,7 @@ IDENTITY = "docs/runbook-keys.md#the-identity-of-backups-is-missing-or-not-store
 UNATTENDED = "docs/runbook-keys.md#a-renewal-or-drill-fails-or-is-overdue"
 NODE = "docs/runbook-nodes.md#a-node-is-not-ready"
 SET_ASIDE = "docs/runbook-nodes.md#a-node-was-set-aside"
+NOT_RECOVERED = "docs/runbook-nodes.md#a-workload-has-not-recovered-from-a-drain"
 NO_PODS = "docs/runbook-nodes.md#a-node-is-ready-but-does-not-work"
 NO_TRAFFIC = "docs/runbook-nodes.md#pod-networking-fails"
 NO_DNS = "docs/runbook-nodes.md#cluster-dns-is-down"
@@ -302,6 +304,7 @@ TABLE = {
     Cause.NODE_SKEW: Advice("", DEPLOY, NODE),
     Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", DEPLOY, NODE),
     Cause.NODE_SET_ASIDE: Advice("", DEPLOY, SET_ASIDE),
+    Cause.WORKLOAD_SHORT: Advice("", "kubectl get pods -o wide -n {subject}", NOT_RECOVERED),
     Cause.NO_POD_NETWORK: Advice(
         "The node has no pod network. Install one (docs/workers.md), or check its pod there.",
         "kubectl get daemonsets --all-namespaces",

@@ -188,7 +188,8 @@ def test_node_whose_patch_requires_a_reboot_is_drained_only_if_nothing_blocks_it
     expected = ["w2", "w3"] if is_relaxed else ["w2"]
     drained = [step.title.removeprefix("Drain ") for step in trace.steps if step.title.startswith("Drain ")]
     assert (drained, rebooted(cluster), cluster.machines["w3"].patches) == (expected, expected, 1)
-    assert (cordoned(cluster), problems(cluster)) == ([], [])
+    causes = [problem["cause"] for problem in problems(cluster)]
+    assert (cordoned(cluster), causes) == ([], [] if is_relaxed else ["NodeSetAside"])
     assert is_relaxed or re.search("w3: it cannot be drained: the budget .* ignore=drain:w3", trace.text)
     assert is_relaxed or trace.text.endswith("reboot nodes=w3 sls=site.patches if_required=True confirm=True")
 
