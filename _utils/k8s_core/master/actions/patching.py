@@ -8,7 +8,7 @@ from k8s_core.master.actions.reboot_progress import RebootProgress
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import inventory, jobs
+from k8s_core.master.nodes import aside, inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
 from k8s_core.master.roll import (
     conditions,
@@ -47,14 +47,13 @@ def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, st
 
 
 def apply_sls(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
-    """Apply the operator's SLS while the machines still serve."""
-    minions, sls = [member.node.minion for member in wave], run.request.reboot.sls
-    if sls:
-        yield ApplyOwn(
-            f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, wave=wave, progress=run.kept(Patching).progress
-        )
-    if sls and not run.test and minions[0] in run.config["controllers"]:
-        yield from check_controllers(run, minions)
+    """Apply the operator's SLS while the machines still serve. None gets them twice in one run."""
+    wave = [member for member in wave if member.name not in run.kept(aside.AsideList).patched]
+    minions, sls, progress = [member.node.minion for member in wave], run.request.reboot.sls, run.kept(Patching).progress
+    if sls and minions:
+        yield ApplyOwn(f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, wave=wave, progress=progress)
+        if not run.test and minions[0] in run.config["controllers"]:
+            yield from check_controllers(run, minions)
 
 
 def find_due(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
