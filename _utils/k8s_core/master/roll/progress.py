@@ -25,7 +25,7 @@ REMEDIES: dict[BlockerKind, tuple[str, Override | None, str]] = {
     "budget": ("Relax the budget, or move the pod yourself.", "drain", " Without a drain, {harm}."),
     "unmanaged-pod": ("Delete or move the pod.", "unmanaged-pods", " The override deletes it for good."),
     "last-worker": ("Give the pods a node that can run them.", "last-worker", " With the override, they are down until then."),
-    "degraded": ("Repair the members that are down.", "workloads", " With the override, the workload may stop serving."),
+    "degraded": ("Repair the members that are down, or scale the workload down.", None, ""),
     "single-replica": ("Repair the members that are down, or scale the workload down.", None, ""),
 }
 MAX_PEERS = 3  # whose faults a message has
