@@ -604,7 +604,8 @@ class Nodes:
     def shortfalls(self, _, owed):
         ready, cause = self.readiness(_, ())[WORKLOAD]["ready"], self.unscheduled(_, ())[WORKLOAD]
         short = {key: debt["ready"] for key, debt in owed.items() if key == WORKLOAD and ready < debt["ready"]}
-        own = {key: {"ready": ready, "needed": needed, "is_waiting": True, "cause": cause} for key, needed in short.items()}
+        facts = {"ready": ready, "hosts": {"elsewhere": ready}, "is_waiting": True, "cause": cause}
+        own = {key: facts | {"needed": needed} for key, needed in short.items()}
         return own | self._really(evictions.shortfalls, {key: debt for key, debt in owed.items() if self._is_added(key)})
 
     def evict(self, _, names, forced, uids, unpaced, owed=None, placeless=()):

@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 
 from tests.support.simulated.simulated_workloads import DAEMON_SET, DEPLOYMENT, JOB
 
-LASTING_S = 300  # after which a pod that is not ready for a reason of its own no longer holds up a drain
+# After five minutes, a pod that is not ready for a reason of its own holds up no drain. The API cuts its times to whole seconds.
+LASTING_S = 299
 
 
 @dataclass
@@ -51,6 +52,7 @@ class Watcher:
 
     def succeeds(self, cluster):
         """Judge a run that was no preview, and exits with 0. An override writes off what workloads have lost on its nodes."""
+        self.look(cluster.workloads)
         for name, loss in [*self.losses.items()]:
             if all(_is_waived(cluster, node, "workloads") for node in loss.nodes):
                 del self.losses[name]

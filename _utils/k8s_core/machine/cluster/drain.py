@@ -170,7 +170,11 @@ class _Floors:
     def take(self, pod: Object) -> bool:
         """Tell whether a pod may go now, and count it as gone if so. The API enforces budgets."""
         key, node = drain.replica_of(pod), pod["spec"]["nodeName"]
-        if not debts.is_owed(pod) or self._has_budget(key):
+        if not debts.is_owed(pod):
+            return True
+        if self._has_outgrown_debt(pod):
+            return False
+        if self._has_budget(key):
             return True
         counts, waits = self._count(pod), functools.partial(self._cannot_come, node)
         if node not in self._unpaced:
@@ -196,6 +200,17 @@ class _Floors:
             culprit = f"In the same budget, {debts.cause(siblings)}"
         here = sum(1 for own in siblings if debts.serves(own) and own["spec"]["nodeName"] == pod["spec"]["nodeName"])
         return hold._replace(culprit=culprit, is_vital=not drain.survives(counts, here))
+
+    def _has_outgrown_debt(self, pod: Object) -> bool:
+        """
+        Tell whether a workload has gained ready pods since its debt was read. The master has to store the new number first.
+
+        Otherwise a sibling that has recovered meanwhile would settle the debt in place of the evicted pod.
+        """
+        key = drain.replica_of(pod)
+        if key not in self._owed or sum(map(debts.serves, self._workloads.pods(key))) <= self._owed[key]["ready"]:
+            return False
+        return self._workloads.debts_for([pod])[key]["ready"] > self._owed[key]["ready"]
 
     def _debt(self, key: str) -> Debt | None:
         return self._workloads.remaining(key, self._owed[key]) if key in self._owed else None

@@ -4,6 +4,7 @@ This module waits until the workloads that a drain has taken pods from are whole
 The debts are in the notes of the drained node, so they outlast any interruption, and hold up the drains of every command.
 """
 
+import functools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
@@ -41,9 +42,15 @@ def remaining(run: Run) -> Iterator[Step]:
     return after_drain(run, [node for node in run.nodes if node.notes["debts"] and node.works and not node.is_in_drain])
 
 
-def is_waited_for(run: Run, node: Node) -> bool:
-    """Tell whether a pod that was evicted from a cordoned node has found no other. Raises FormulaError."""
-    return node.is_in_drain and any(own["is_waiting"] for own in _shortfalls(run, node.notes["debts"]).values())
+def are_waited_for(run: Run, members: Iterable[Node]) -> bool:
+    """Tell whether a pod that was evicted from one of these nodes, which is still cordoned, has no node. Raises FormulaError."""
+    owed = of_nodes(node for node in members if node.is_in_drain)
+    return any(own["is_waiting"] for own in _shortfalls(run, owed).values())
+
+
+def of_nodes(members: Iterable[Node]) -> dict[str, Debt]:
+    """Return the debts of these nodes in one."""
+    return functools.reduce(debts.merged, (node.notes["debts"] for node in members), dict[str, Debt]())
 
 
 def _owed_by_cordoned(run: Run, but: Collection[Node] = ()) -> set[str]:
@@ -97,7 +104,7 @@ class AwaitWorkloads(Step):
         return [node.name for node, own in self.owed.items() if any(key in own for key in keys)]
 
     def _advice(self, run: Run, short: Mapping[str, Shortfall]) -> str:
-        """Return the way out. Once a workload has no ready pod, no floor would protect it from the rest of the roll."""
+        """Return the way out. The override is named only if it leaves each workload more than one ready pod."""
         timeout_s, names = run.config["worker"]["drain_timeout_s"], self._debtors(short)
         advice = [
             f"The drained pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node is "
@@ -105,6 +112,6 @@ class AwaitWorkloads(Step):
         ]
         if broken := [name for name in names if run.nodes[name].error or not run.nodes[name].works]:
             advice.append(leave_out(run, broken))
-        elif all(own["ready"] for own in short.values()):
+        elif all(debts.ready_elsewhere(own, names) > 1 for own in short.values()):
             advice.append(override(run, "workloads", names))
         return f"{' '.join(filter(None, advice))}\n  Next: kubectl get pods --all-namespaces -o wide"

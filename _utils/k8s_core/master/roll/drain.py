@@ -1,6 +1,5 @@
 """This module drains nodes. The controller that evicts a pod keeps its workload above its floor."""
 
-import functools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -10,11 +9,12 @@ from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import accepts_loss, by_reason, ignores, override, some
 from k8s_core.master.roll import cordons, polling
 from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.debts import of_nodes
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import debts, node_reports
 from k8s_core.model.nodes import drain as rules
 from k8s_core.model.nodes.check import Failed
-from k8s_core.model.nodes.debts import Debt, DrainStart
+from k8s_core.model.nodes.debts import DrainStart
 from k8s_core.model.nodes.drain import RemainingPod
 from k8s_core.model.nodes.progress import NodeProgress, Wave
 from k8s_core.model.runs.result import Result
@@ -47,7 +47,7 @@ class Drain(Step):
         deadline = Deadline(run.config["worker"]["drain_timeout_s"])
         members = [member for member in self.wave if not ignores(run, "drain", member.node)]
         starts = _begin(run, members)
-        names, left = _evict(run, [*starts], [key for member in members for key in member.placeless], deadline)
+        names, left = _evict(run, [member for member in members if member.name in starts], deadline)
         volumes = _await_volumes(run, [name for name in names if name not in left and starts[name]["node"]["volumes"]], deadline)
         for member in members:
             if member.name in left:
@@ -89,20 +89,22 @@ def _begin(run: Run, members: Wave) -> dict[str, DrainStart]:
         if able.keys() == starts.keys():
             break
     run.stop_if_requested()
-    for member in (member for member in members if member.name in able):
-        owed = {key: debt for key, debt in able[member.name]["debts"].items() if key not in member.placeless}
-        member.node.notes["debts"] = debts.merged(member.node.notes["debts"], owed)
-        inventory.save(run, member.node)
+    _store_debts(run, members, able)
     return able
 
 
-def _evict(
-    run: Run, names: list[str], placeless: list[str], deadline: Deadline
-) -> tuple[list[str], Mapping[str, list[RemainingPod]]]:
+def _store_debts(run: Run, members: Wave, starts: Mapping[str, DrainStart]) -> None:
+    for member in (member for member in members if member.name in starts):
+        owed = {key: debt for key, debt in starts[member.name]["debts"].items() if key not in member.placeless}
+        member.node.notes["debts"] = debts.merged(member.node.notes["debts"], owed)
+        inventory.save(run, member.node)
+
+
+def _evict(run: Run, members: Wave, deadline: Deadline) -> tuple[list[str], Mapping[str, list[RemainingPod]]]:
     """Move the pods off the nodes. Return the nodes whose kubelets still report at the end, and the pods that are left."""
+    names, placeless = [member.name for member in members], [key for member in members for key in member.placeless]
     forced = [name for name in names if ignores(run, "unmanaged-pods", run.nodes[name])]
     unpaced = [name for name in names if accepts_loss(run, run.nodes[name])]
-    owed = functools.reduce(debts.merged, (run.nodes[name].notes["debts"] for name in names), dict[str, Debt]())
     left: dict[str, list[RemainingPod]] = {}
 
     def remaining() -> list[str]:
@@ -111,6 +113,9 @@ def _evict(
         if uids:
             names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
         busy = [name for name in names if not uids or name in left]
+        if paced := [name for name in busy if any(pod["cause"] == "paced" for pod in left.get(name, ()))]:
+            _store_debts(run, members, jobs.ask(run, remote.api.begin_drain(paced)))  # a workload may have gained pods
+        owed = of_nodes(member.node for member in members)
         left = jobs.ask(run, remote.api.evict(busy, forced, uids, unpaced, owed, placeless)) if busy else {}
         return rules.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})
 

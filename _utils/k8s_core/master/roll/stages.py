@@ -44,9 +44,9 @@ def check_node(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
 
 
 def check_daemon_sets(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
-    """Finish the gate of the nodes whose DaemonSets may need a drained pod, which in turn needs its node."""
+    """Finish the gate of the nodes whose DaemonSets may need a drained pod, which in turn needs a node of the wave."""
     if members := [member for member in wave if member.verdict.losses]:
-        yield cordons.step([member.node for member in members])
+        yield cordons.step([member.node for member in wave])
         yield CheckDaemonSets(f"Check the DaemonSets of {names(members)}", action, members)
 
 
@@ -125,8 +125,8 @@ class CheckNode(WaveStep):
     """
     Waits until nodes work as before.
 
-    The wait ends early for a node on which only pods are missing while a drained pod waits for it. Such a node has a verdict
-    with losses, and no failure yet.
+    The wait ends early for a node on which only pods are missing while a drained pod waits for any node of the wave. Such a
+    node has a verdict with losses, and no failure yet.
     """
 
     activity, changes_machines = "pass the gate", True
@@ -136,7 +136,7 @@ class CheckNode(WaveStep):
 
         def is_blocked(name: str) -> bool:
             with suppress(FormulaError):  # the gate still has to decide
-                waited_for.update([name] if debts.is_waited_for(run, run.nodes[name]) else ())
+                waited_for.update([name] if debts.are_waited_for(run, [member.node for member in self.wave]) else ())
             return name in waited_for
 
         applied = [member for member in self.wave if not member.update["error"]]

@@ -5,7 +5,8 @@ A debt is the number of ready pods that a workload had before the first eviction
 the workload's owner. Time never does. If the owner names no number, a pod that runs to a successful end also counts.
 """
 
-from collections.abc import Mapping, Sequence
+import collections
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.model.nodes import drain, node_gate
@@ -54,6 +55,7 @@ class Shortfall(TypedDict):
 
     ready: int
     needed: int
+    hosts: dict[str, int]  # its ready pods, by node
     is_waiting: bool  # an owed pod is missing, or has no node
     cause: str
 
@@ -105,9 +107,14 @@ def shortfall(debt: Debt, wish: Wish, pods: Sequence[Pod]) -> Shortfall | None:
 
 def lack(pods: Sequence[Pod], count: int) -> Shortfall:
     """Compare the pods of a workload with the number that it should have ready."""
-    ready = sum(map(serves, pods))
+    hosts = dict(collections.Counter(pod["spec"]["nodeName"] for pod in pods if serves(pod)))
     placed = sum(1 for pod in pods if pod["spec"].get("nodeName") and not drain.is_leaving(pod))
-    return {"ready": ready, "needed": count, "is_waiting": placed < count, "cause": cause(pods)}
+    return {"ready": sum(hosts.values()), "needed": count, "hosts": hosts, "is_waiting": placed < count, "cause": cause(pods)}
+
+
+def ready_elsewhere(short: Shortfall, nodes: Collection[str]) -> int:
+    """Return how many ready pods a workload has outside these nodes."""
+    return sum(count for node, count in short["hosts"].items() if node not in nodes)
 
 
 def cause(pods: Sequence[Pod]) -> str:
