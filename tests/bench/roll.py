@@ -20,7 +20,7 @@ whole_outlook = Nodes.outlook
 
 
 def outlook_of_few(nodes, minion, order, changed, asked):
-    """Plan the next wave among the nodes that are asked for. The response is the same, and takes the simulation much less time."""
+    """Plan the next wave among the nodes that are asked for. That gives the same response much sooner."""
     if asked is None:
         return whole_outlook(nodes, minion, order, changed, asked)
     machines = nodes.cluster.machines

@@ -40,10 +40,15 @@ def write(path: str, text: str, mode: str = "0600", user: str | None = None, gro
     Scratch files of killed writers are removed. Raises OSError, which leaves the file as it was, and LookupError if there is no
     such user or group.
     """
-    directory, owner = os.path.dirname(path), _ids(path, user, group)
-    for left in orphans(f"{glob.escape(directory)}/{SCRATCH}*"):
+    for left in orphans(f"{glob.escape(os.path.dirname(path))}/{SCRATCH}*"):
         remove(left)
-    handle, scratch = tempfile.mkstemp(prefix=f"{SCRATCH}{os.getpid()}-", dir=directory)
+    replace(path, text, mode, user, group)
+
+
+def replace(path: str, text: str, mode: str = "0600", user: str | None = None, group: str | None = None) -> None:
+    """Write a file as ``write`` does, without reading its directory. So the scratch files of others stay."""
+    owner = _ids(path, user, group)
+    handle, scratch = tempfile.mkstemp(prefix=f"{SCRATCH}{os.getpid()}-", dir=os.path.dirname(path))
     try:
         with naming(path), os.fdopen(handle, "w", **EXACTLY) as file:
             os.fchown(handle, *owner)

@@ -50,7 +50,7 @@ def steps(run: Run, waits_for_authorities: bool = False) -> Iterator[Step]:
         reached = [node for node in batch if _is_reached(node)]
         yield RenewNodes(f"Update the credentials of {some(node.name for node in batch)}", batch)
         losses = 0 if all(map(_is_reached, reached)) else losses + 1
-        size = 1 if losses else workers.wave_limits(run.config)[""][0]
+        size = 1 if losses else workers.wave_limits(run.config, run.nodes.pool_sizes)[""][0]
     if queue:
         reason = "it was left out, as other kubelets are out of reach since their renewal. The next run goes on."
         run.unrenewed |= {node.name: reason for node in queue}

@@ -133,7 +133,7 @@ def blocked(run: Run, action: Action, forecast: Forecast) -> dict[str, str]:
 
 
 def _limits(run: Run, batch_size: int | str) -> Limits:
-    return workers.wave_limits(run.config, batch_size or run.request.batch_size)
+    return workers.wave_limits(run.config, run.nodes.pool_sizes, batch_size or run.request.batch_size)
 
 
 def _adopted(run: Run, result: Outlook) -> Outlook:

@@ -52,10 +52,13 @@ def _migrate(stored: dict[str, Any]) -> None:
 
 def save(record_dir: str, name: str, notes: Notes) -> None:
     """Write a node's notes, or remove them if they are empty. Raises OSError."""
+    path = _path(record_dir, name)
     if notes == empty():
-        files.remove(_path(record_dir, name))
+        files.remove(path)
+    elif os.path.exists(path):  # reading the directory for each change would make a roll's time quadratic
+        files.replace(path, json.dumps(notes) + "\n")
     else:
-        files.create(_path(record_dir, name), json.dumps(notes) + "\n")
+        files.create(path, json.dumps(notes) + "\n")
 
 
 def _path(record_dir: str, name: str) -> str:

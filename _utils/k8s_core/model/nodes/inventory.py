@@ -266,6 +266,11 @@ class Inventory:
     def __getitem__(self, name: str) -> Node:
         return self.nodes[name]
 
+    @functools.cached_property
+    def pool_sizes(self) -> collections.Counter[str]:
+        """Return by pool the number of declared nodes that are no controllers."""
+        return collections.Counter(node.pool for node in self if node.target and not node.target.node.is_controller)
+
     def of(self, *kinds: NodeKind) -> list[Node]:
         return [node for node in self if node.kind in kinds]
 

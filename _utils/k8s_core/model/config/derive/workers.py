@@ -108,13 +108,13 @@ def batch_size(size: int | str, count: int) -> int:
     return size if isinstance(size, int) else min(max(count * int(size.rstrip("%")) // 100, 1), LARGEST_SHARE)
 
 
-def wave_limits(cfg: Shared, given: int | str = 0) -> dict[str, tuple[int, int]]:
+def wave_limits(cfg: Shared, counts: collections.Counter[str], given: int | str = 0) -> dict[str, tuple[int, int]]:
     """
     Return by pool the most nodes in a wave with a node of that pool, and the most nodes of the pool in it.
 
-    A size that is ``given`` for one run replaces ``worker:batch_size``, and no pool's own size exceeds it.
+    ``counts`` has the number of workers by pool. A size that is ``given`` for one run replaces ``worker:batch_size``, and no
+    pool's own size exceeds it.
     """
-    counts = collections.Counter(node.pool for node in declared(cfg).values() if not node.is_controller)
     size, limits = given or cfg["worker"]["batch_size"], {}
     total = batch_size(size, counts.total())
     for pool in ("", *cfg["pools"]):
