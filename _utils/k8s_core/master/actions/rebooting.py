@@ -190,6 +190,8 @@ def _repair(run: Run, reboots: Roll, reached: Sequence[Node]) -> Iterator[Step]:
         yield from stages.record_baseline(run, reboots.action, [member])
         if not member.trouble:
             yield from patching.apply_sls(run, reboots.action, [member])
+        if member.trouble:  # its wave tries again, but the run may end before that
+            yield warning(f"Patch {member.name}", f"{member.name}: {member.trouble.reason}")
 
 
 def _repetition(run: Run, members: Iterable[Node]) -> str:
