@@ -21,7 +21,7 @@ from k8s_core.master.roll.action import Action
 from k8s_core.master.state import node_notes
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node, NodeKind
-from k8s_core.model.nodes.progress import Wave
+from k8s_core.model.nodes.progress import NodeProgress, Wave
 from k8s_core.model.runs.result import Outcome, Result
 
 
@@ -111,6 +111,9 @@ class Patching(Action):
         record_done,
     )
     begins_with_controllers = True
+
+    def is_proof(self, member: NodeProgress) -> bool:
+        return super().is_proof(member) and member.drain == "yes"  # a patch may do its harm only at the boot
 
     def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
         yield from apply_sls(run, self, wave)

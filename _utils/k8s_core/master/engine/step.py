@@ -70,7 +70,7 @@ class Run:
     fallback: "Phases" = ()  # tried before ``undo`` if the run fails
     late_failures: list["Phase"] = field(default_factory=list)  # see ``fail_later``
     is_complete: bool = False  # the workflow has reached its end, so only late failures can still fail the run
-    defers_stop: bool = False  # nodes have a change that has yet to be kept or rolled back
+    defers_stop: Callable[[], bool] = lambda: False  # a roll has yet to keep or roll back a change, or to report a harm
     outage: "Step | None" = None  # set while this run has all API servers stopped: the step that starts them after a failure
     operation: Operation | None = None  # the operation that this run has begun or resumed
     has_reached_machines: bool = False  # a step that may change a machine has begun
@@ -114,7 +114,7 @@ class Run:
 
     def stop_requested(self) -> bool:
         """Tell whether the run should stop now. A request to stop waits for the end of an outage, or of a node's gate."""
-        return self.interrupted() and not (self.outage or self.defers_stop)
+        return self.interrupted() and not (self.outage or self.defers_stop())
 
     def stop_if_requested(self) -> None:
         if self.stop_requested():

@@ -47,6 +47,10 @@ class Action:
         """Tell whether the change may take running pods down, so that it has to wait for the site's conditions."""
         return member.is_in_service or member.drain != "no"
 
+    def is_proof(self, member: NodeProgress) -> bool:
+        """Tell whether a node that is done has shown that the change works, so that it counts as a canary."""
+        return member.has_trial and not member.retry
+
     def errors(self, run: Run, member: NodeProgress) -> Iterable[str]:
         """Return what is wrong with the change of a node. That refuses the whole roll."""
         return ()

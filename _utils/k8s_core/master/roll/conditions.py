@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs, wording
+from k8s_core.master.roll import polling
 from k8s_core.model.config.grammar.condition_values import STABLE_S, TIMEOUT_S
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import WaveCondition
@@ -18,7 +19,7 @@ from k8s_core.system.waiting import Deadline
 POLL_S, REPEAT_S = 5, 60  # how often the objects are read, and how often the wait is explained
 
 
-def steps(run: Run, have_held: bool = False) -> Iterator[Step]:
+def steps(run: Run, have_held: bool = False) -> Iterator[polling.ClusterWait]:
     """Yield the step that waits for ``worker:between_waves``, if there are any. ``have_held`` says that they did a while ago."""
     declared = run.config["worker"]["between_waves"]
     if declared and "between-waves" not in run.config["rollout"]["ignore"]:
@@ -67,7 +68,7 @@ class ConditionWatch:
 
 
 @dataclass(frozen=True)
-class AwaitConditions(Step):
+class AwaitConditions(polling.ClusterWait):
     """Waits until all conditions hold at the same time, and each has held for its ``stable_s``."""
 
     have_held: bool = False  # a condition that still holds then needs no ``stable_s`` again
@@ -79,7 +80,7 @@ class AwaitConditions(Step):
         deadline, is_due = run.deadline(max(watch.timeout_s for watch in watches)), waiting.every(REPEAT_S)
         for attempt in deadline.attempts(POLL_S):
             pending = [watch for watch in watches if not watch.poll(run)]
-            run.stop_if_requested()
+            polling.stop_if_interrupted(run)
             if not pending:
                 return Result(f"These conditions hold: {wording.some(watch.name for watch in watches)}.")
             if any(watch.limit.is_over() for watch in pending):
@@ -87,7 +88,7 @@ class AwaitConditions(Step):
             if is_due() or not attempt:
                 for watch in pending:
                     run.say(watch.progress())
-        run.stop_if_requested()
+        polling.stop_if_interrupted(run)
         overdue = [watch for watch in pending if watch.limit.is_over()] or pending
         advice = "The next wave has not begun. Repair these objects or correct the condition, and run this again."
         lines = [line for watch in overdue for line in watch.failure()]

@@ -8,6 +8,7 @@ import functools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
@@ -22,17 +23,17 @@ from k8s_core.system.waiting import Deadline
 
 
 def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
-    """Yield the step that waits for all debts. Nodes whose drain has begun do not wait for pods that may be waiting for them."""
-    is_resumed = all(node.is_in_drain for node in members)
-    return _steps(run, run.nodes, _owed_by_cordoned(run) if is_resumed else ())
+    """
+    Yield the step that waits for all debts.
+
+    Nodes that have debts themselves do not wait for those workloads, which may need their uncordon, or their next change.
+    """
+    are_debtors = all(node.notes["debts"] for node in members)
+    own = {key for node in members for key in node.notes["debts"]}
+    return _steps(run, run.nodes, own | _owed_by_cordoned(run) if are_debtors else ())
 
 
-def before_rollback(run: Run, node: Node) -> Iterator[Step]:
-    """Yield the step that waits for the debts of other nodes. The pods that this one owes may need its rollback."""
-    return _steps(run, run.nodes, {*node.notes["debts"], *_owed_by_cordoned(run)})
-
-
-def after_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
+def after_drain(run: Run, members: Collection[Node]) -> Iterator[polling.ClusterWait]:
     """Yield the step that waits for the debts of these nodes, as far as they do not depend on another cordoned node."""
     return _steps(run, members, _owed_by_cordoned(run, but=members))
 
@@ -42,10 +43,12 @@ def remaining(run: Run) -> Iterator[Step]:
     return after_drain(run, [node for node in run.nodes if node.notes["debts"] and node.works and not node.is_in_drain])
 
 
-def are_waited_for(run: Run, members: Iterable[Node]) -> bool:
-    """Tell whether a pod that was evicted from one of these nodes, which is still cordoned, has no node. Raises FormulaError."""
-    owed = of_nodes(node for node in members if node.is_in_drain)
-    return any(own["is_waiting"] for own in _shortfalls(run, owed).values())
+def waited_for(run: Run, members: Iterable[Node]) -> list[Node]:
+    """Return the cordoned nodes from which a pod was evicted that has found no other."""
+    drained, short = [node for node in members if node.is_in_drain], dict[str, Shortfall]()
+    with suppress(FormulaError):  # the gate still has to decide
+        short = _shortfalls(run, of_nodes(drained))
+    return [node for node in drained if any(short[key]["is_waiting"] for key in node.notes["debts"] if key in short)]
 
 
 def of_nodes(members: Iterable[Node]) -> dict[str, Debt]:
@@ -57,7 +60,7 @@ def _owed_by_cordoned(run: Run, but: Collection[Node] = ()) -> set[str]:
     return {key for node in run.nodes if node.is_in_drain and node not in but for key in node.notes["debts"]}
 
 
-def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iterator[Step]:
+def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iterator[polling.ClusterWait]:
     owed = {node: {*node.notes["debts"]} - {*excluded} for node in members if node.notes["debts"] and not node.is_skipped}
     if owed := {node: keys for node, keys in owed.items() if keys and not run.request.is_preview}:
         yield AwaitWorkloads(f"Wait for the workloads of {some(node.name for node in owed)}", owed)
@@ -68,7 +71,7 @@ def _shortfalls(run: Run, owed: dict[str, Debt]) -> dict[str, Shortfall]:
 
 
 @dataclass(frozen=True)
-class AwaitWorkloads(Step):
+class AwaitWorkloads(polling.ClusterWait):
     """Waits until debts are settled. A timeout fails the run, and settles nothing."""
 
     owed: Mapping[Node, Collection[str]]  # the keys of the workloads, by the node that has their debts

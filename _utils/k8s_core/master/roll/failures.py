@@ -39,19 +39,21 @@ def _decide(roll: Roll, wave: Wave) -> dict[NodeProgress, Decision]:
 
 
 def _roll_back(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
-    """Roll nodes back. One that has pods again is drained first if its change was, with the waits of any other drain."""
+    """Roll nodes back. One that has pods again is drained first if its change was."""
     refilled = [member for member in wave if member.trial["needs_drain"] and member.node.api and not member.node.cordon]
     if others := [member for member in wave if member not in refilled]:
         yield RollBack(f"Roll back {names(others)}", roll.action, others)
         yield CheckRollback(f"Check {names(others)} after the rollback", roll.action, others, roll)
-    for member in refilled:
-        run.defers_stop = False  # these waits can be long
-        yield from conditions.steps(run)
-        yield from debts.before_rollback(run, member.node)
-        yield drain.step(roll.action, [member])
+    for number, member in enumerate(refilled):
+        # A node that cannot run pods has none to spare, and may itself be why the cluster is not whole.
+        if not _failure(member).verdict.is_unfit:
+            waits = [*debts.after_drain(run, [other.node for other in refilled[:number]]), *conditions.steps(run)]
+            yield from (replace(step, for_rollback=member) for step in waits if not member.trouble)
+        if not member.trouble:
+            yield drain.step(roll.action, [member])
         yield RollBack(f"Roll back {member.name}", roll.action, [member])
         yield CheckRollback(f"Check {member.name} after the rollback", roll.action, [member], roll)
-        if not _failure(member).after_rollback.is_unfit:
+        if member.node.cordon and not _failure(member).after_rollback.is_unfit:
             yield cordons.step([member.node])
 
 
@@ -78,7 +80,6 @@ class RollBack(WaveStep):
     activity, changes_machines = "roll back", True
 
     def execute(self, run: Run) -> Result:
-        run.defers_stop = True
         members = [member for member in self.wave if not member.trouble]
         for member in members:
             trials.begin(run, member)
@@ -166,17 +167,18 @@ class RecordFailure(WaveStep):
             with suppress(FormulaError):  # the status names the node in any case
                 jobs.ask(run, remote.api.cordon([member.name]))
                 cordons.expect(run, [member.node])
-                failure.reason += " It stays cordoned."
+        if member.node.is_held and member.node.cordon == "formula":
+            failure.reason += " It stays cordoned."
 
     def _note_rollback(self, member: NodeProgress, is_blamed: bool) -> None:
         failure = _failure(member)
-        is_suspicious = decision.is_suspicious(failure)
-        if is_blamed or is_suspicious:
+        is_cured_late = decision.is_cured_late(failure)
+        if is_blamed or is_cured_late:
             member.node.notes["rollback"] = {
                 "change": self.action.change(member.node),
                 "error": failure.reason,
                 "has_killed": bool(failure.verdict.killed),
-                "delay_s": failure.delay_s if is_suspicious else 0,
+                "delay_s": failure.delay_s if is_cured_late else 0,
                 "subjects": sorted(failure.subjects),
             }
         if failure.after_rollback.losses:
@@ -186,7 +188,7 @@ class RecordFailure(WaveStep):
 
     def _retry(self, run: Run, member: NodeProgress) -> None:
         failure = _failure(member)
-        if decision.is_suspicious(failure):
+        if decision.is_cured_late(failure):
             member.retry = Retry(frozenset(failure.subjects), failure.delay_s, len(self.roll.waves))
             remark = "The node gets the change once more, which shows whether that is the cause."
             run.warnings.append(f"{member.name}: some time after its {self.action.name}, {failure.reason} {remark}")

@@ -30,7 +30,7 @@ PAUSE_S = 10  # between two looks while a node is watched
 
 def inherit(run: Run, roll: Roll) -> None:
     """Take over what a run that did not end has found: the nodes that passed with this change, and those that failed late."""
-    action, due = roll.action, {member.name for member in roll.members}
+    action, due = roll.action, {member.name: member for member in roll.members}
     for member in roll.members:
         note = member.node.notes["rollback"]
         if note["delay_s"] and note["change"] == action.change(member.node):
@@ -40,13 +40,14 @@ def inherit(run: Run, roll: Roll) -> None:
             continue
         member = NodeProgress.of_earlier_run(node, trial, NodeState.DONE)
         is_same = trial["changes"][action.name] == action.change(node) and abs(time.time() - trial["observed"]) < MEMORY_S
-        # A node that is due again because it has broken is a late failure, and not a repair.
-        if is_same and node.minion and not (node.name in due and node.works):
-            if not operation.is_fresh(trial["observed"], time.time()):
-                trial["baseline"]["pods"] = {}  # too much may have happened to single pods since
-            roll.members = [*(other for other in roll.members if other.node is not node), member]
-        else:
+        if not operation.is_fresh(trial["observed"], time.time()):
+            trial["baseline"]["pods"] = {}  # too much may have happened to single pods since
+        if not (is_same and node.minion and node.api):
             trials.forget(run, member)
+        elif node.name in due:  # perhaps only because the change has broken it
+            due[node.name].trial, due[node.name].was_down = trial, False
+        else:
+            roll.members.append(member)
 
 
 def steps(run: Run, roll: Roll, outlook: Outlook) -> Generator[Step, None, bool]:
@@ -54,12 +55,9 @@ def steps(run: Run, roll: Roll, outlook: Outlook) -> Generator[Step, None, bool]
     if not (found := _doubts(run, roll, outlook)):
         return False
     members = [member for member in roll.members if member.name in found]
-    try:
-        yield LookBack(TITLE, roll.action, members, found)
-        yield from failures.steps(run, roll, [member for member in members if member.failure])
-        yield from stopping.for_harm(run, roll)
-    finally:
-        run.defers_stop = False
+    yield LookBack(TITLE, roll.action, members, found)
+    yield from failures.steps(run, roll, [member for member in members if member.failure])
+    yield from stopping.for_harm(run, roll)
     return True
 
 
@@ -116,11 +114,10 @@ class LookBack(WaveStep):
     activity, changes_machines = "pass the gate", True
 
     def execute(self, run: Run) -> Result:
-        run.defers_stop = self.action.can_revert
         delays = {member.name: max(time.time() - member.trial["observed"], 1) for member in self.wave}
         for member in self.wave:
             self._narrow(member)
-            member.state, member.is_drained = NodeState.ACTIVE, False
+            member.is_drained = False
             trials.begin(run, member)
         # A prompt rollback of a kubelet that is down keeps its Node from becoming NotReady.
         is_urgent = self.action.can_revert and any(KUBELET in doubt.checks for doubt in self.found.values())
@@ -144,10 +141,10 @@ class LookBack(WaveStep):
             verdict = GateVerdict({KUBELET: " and ".join(f"{unit} has exited {text}" for unit, text in times.items())})
         if verdict.losses:
             rollback = RollbackState.DUE if self.action.can_revert else RollbackState.IMPOSSIBLE
+            member.state = NodeState.ACTIVE
             stages.fail(run, member, Failure(verdict.error, Moment.LATE, rollback, verdict, delay_s=delay_s))
         else:
             member.trial["excused"] += [pod["key"] for pod in doubt.pods]  # or a pod that flaps would delay every wave
-            member.state = NodeState.DONE
             trials.close(run, member, looks_back=True)
 
 

@@ -17,6 +17,7 @@ from k8s_core.master.roll import (
     gate,
     lookback,
     planning,
+    polling,
     preflight,
     progress,
     recheck,
@@ -42,10 +43,7 @@ def steps(run: Run, roll: Roll) -> Iterator[Step]:
     if run.test:
         yield from _preview(run, roll)
     else:
-        stopping.report_however_it_ends(run, roll)
-        # The real cause of a failure may be the change of an earlier wave.
-        look_back = Phase("", lambda run: lookback.on_its_own(run, roll))
-        yield from (replace(step, on_failure=[look_back]) if _may_blame_earlier(step) else step for step in _waves(run, roll))
+        yield from _guarded(run, roll)
     yield from stopping.name_gaps(run, roll)
 
 
@@ -66,6 +64,19 @@ def _preview(run: Run, roll: Roll) -> Iterator[Step]:
         roll.set_aside(run, roll.members, planning.blocked(run, roll.action, plan))
         for names in plan["waves"]:
             yield from roll.action.preview(run, [members[name] for name in names])
+
+
+def _guarded(run: Run, roll: Roll) -> Iterator[Step]:
+    """Yield the steps of the waves, and see to what a stop or a failure among them must not cut short."""
+    stopping.report_however_it_ends(run, roll)
+    look_back = Phase("", lambda run: lookback.on_its_own(run, roll))
+    run.defers_stop = roll.is_deciding
+    try:
+        for step in _waves(run, roll):
+            may_blame_earlier_wave = isinstance(step, (stopping.Harm, polling.ClusterWait))
+            yield replace(step, on_failure=[look_back]) if may_blame_earlier_wave else step
+    finally:
+        run.defers_stop = lambda: False
 
 
 def _waves(run: Run, roll: Roll) -> Iterator[Step]:
@@ -92,10 +103,6 @@ def _waves(run: Run, roll: Roll) -> Iterator[Step]:
     yield from _end(run, roll)
 
 
-def _may_blame_earlier(step: Step) -> bool:
-    return isinstance(step, (stopping.Harm, debts.AwaitWorkloads, conditions.AwaitConditions))
-
-
 def _clear_suspects(run: Run, roll: Roll, suspects: list[Node], candidates: Wave) -> Generator[Step, None, bool]:
     """
     Check the nodes that have this change and have not passed with it, and return whether the roll may go on.
@@ -106,9 +113,9 @@ def _clear_suspects(run: Run, roll: Roll, suspects: list[Node], candidates: Wave
     go_next = any(member.rank == planning.Rank.UNFINISHED and member.node in suspects for member in candidates)
     if not (nodes := [node for node in suspects if not (go_next and node in _waiting(roll))]):
         return True
-    due = {member.name for member in roll.members}
-    passed = yield from recheck.steps(run, nodes, roll.action.timeout_s(run, ()), roll.is_required, looks_back=True)
-    roll.members += [member for member in passed if member.name not in due]
+    inherited = {node.name for node in nodes} - {member.name for member in roll.members}
+    passed = yield from recheck.steps(run, nodes, roll.action.timeout_s(run, ()), roll.is_required, inherited)
+    roll.members += [member for member in passed if member.name in inherited]
     failed = [node.name for node in nodes if node.trial]
     if not (failed and candidates):
         return True
@@ -171,18 +178,18 @@ def _count_canary(run: Run, roll: Roll, wave: Wave, plan: Forecast) -> None:
     # An override for one node must not turn off the canary for the others.
     is_general = "node-gate" in run.config["rollout"]["ignore"]
     members = [member for member in wave if is_general or not ignores(run, "node-gate", member.node)]
-    if not (members := [member for member in members if member.state is NodeState.DONE and not member.retry]):
+    if not (members := [member for member in members if member.state is NodeState.DONE and roll.action.is_proof(member)]):
         return
     pool = planning.pool(run, members[0].node)
     has_sent = any(member.verdict.has_started_pod and POD_TRAFFIC in member.trial["baseline"]["checks"] for member in members)
     is_telling = (has_sent or not roll.action.has_test_pod) and (pool == planning.CONTROLLERS or plan["proves"])
-    roll.canaries[pool] = 0 if is_telling or not members[0].is_in_service else max(roll.canaries[pool] - 1, 0)
+    roll.canaries[pool] = 0 if is_telling else max(roll.canaries[pool] - 1, 0)
 
 
 def _end(run: Run, roll: Roll) -> Iterator[Step]:
     """Uncordon the nodes that an earlier run has drained and this one has set aside, and stop looking back."""
     yield from cordons.lift(member.node for member in roll.having(NodeState.SET_ASIDE))
-    if changed := [member for member in roll.having(NodeState.DONE) if member.has_trial]:
-        for member in changed:
-            trials.forget(run, member)
+    for member in roll.members:
+        trials.forget(run, member)
+    if roll.passed():
         yield Report(lookback.TITLE, Result("They work as before."), prominent=True)

@@ -46,7 +46,8 @@ def pool(run: Run, node: Node) -> str:
 
 def rank(run: Run, roll: Roll, member: NodeProgress) -> Rank:
     node, is_controller = member.node, pool(run, member.node) == CONTROLLERS
-    if member.retry or node.is_in_drain or roll.is_suspect(node) or (roll.action.has_rolled_back(node) and not member.was_down):
+    has_failed = member.retry or (roll.action.has_rolled_back(node) and not member.was_down)
+    if has_failed or node.notes["debts"] or roll.is_suspect(node):
         return Rank.UNFINISHED
     if is_controller and roll.action.begins_with_controllers:
         return Rank.EARLY_CONTROLLER
@@ -70,12 +71,12 @@ def upcoming(run: Run, roll: Roll) -> list[NodeProgress]:
     if not waiting or waiting[0].rank >= LATE:
         return waiting
     unfinished = [member for member in waiting if member.rank == Rank.UNFINISHED]
-    if drained := [member for member in unfinished if member.node.is_in_drain]:  # pods may be waiting for them
-        return drained
+    if debtors := [member for member in unfinished if member.node.notes["debts"]]:  # their pods may need them
+        return [member for member in debtors if member.node.is_in_drain] or debtors
     if suspects := [member for member in unfinished if roll.is_suspect(member.node)]:
         return suspects
-    if suspicious := [member for member in unfinished if member.retry and member.retry.delay_s]:
-        return suspicious[:1]
+    if on_probation := [member for member in unfinished if member.retry and member.retry.delay_s]:
+        return on_probation[:1]
     limits, counts, chosen = _limits(run, roll.batch_size), collections.Counter[str](), []
     can_hurt_pods = roll.action.can_hurt_pods(waiting[0])
     for member in waiting:

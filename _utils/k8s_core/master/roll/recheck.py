@@ -1,6 +1,6 @@
 """This module runs the gate on the nodes whose trials an earlier run has left open, and returns those that pass to service."""
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Report, Run, Step
@@ -26,7 +26,7 @@ class EarlierChange(Action):
 
 
 def steps(
-    run: Run, nodes: Iterable[Node], timeout_s: float, is_required: bool = True, looks_back: bool = False
+    run: Run, nodes: Iterable[Node], timeout_s: float, is_required: bool = True, looked_back_at: Collection[str] = ()
 ) -> Generator[Step, None, list[NodeProgress]]:
     """Yield the steps for those of the nodes that have an open trial and respond, and return the ones that pass."""
     members = [
@@ -44,7 +44,7 @@ def steps(
             continue
         yield CheckNode(title, action, wave)
         yield from stages.check_daemon_sets(run, action, [member for member in wave if not member.failure])
-        yield EndTrial(f"Finish the {changes} of {names}", action, wave, is_required, looks_back)
+        yield EndTrial(f"Finish the {changes} of {names}", action, wave, is_required, looked_back_at)
         yield from cordons.lift(member.node for member in wave)
     return [member for member in members if member.state is NodeState.DONE]
 
@@ -64,7 +64,7 @@ class EndTrial(WaveStep):
     """Tells the nodes that have passed to keep their changes. Otherwise a later run would roll them back under their pods."""
 
     is_required: bool  # False: a node that has failed causes only a warning
-    looks_back: bool
+    looked_back_at: Collection[str]  # the nodes that join the present roll
 
     def execute(self, run: Run) -> Result:
         changes = _changes(self.wave[0])
@@ -75,7 +75,7 @@ class EndTrial(WaveStep):
                 stages.fail(run, member, failure)
         for member in (member for member in self.wave if not member.failure):
             member.state = NodeState.DONE
-            trials.close(run, member, self.looks_back)
+            trials.close(run, member, member.name in self.looked_back_at)
         errors = {member.name: f"since its {changes}, {member.failure.reason}." for member in self.wave if member.failure}
         if not errors:
             return Result("It works as before.", changes={member.name: "checked" for member in self.wave})

@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes.wording import by_reason, some, subject
 from k8s_core.master.roll import cordons, debts, gate, trials
@@ -44,9 +43,10 @@ def check_node(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
 
 
 def check_daemon_sets(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
-    """Finish the gate of the nodes whose DaemonSets may need a drained pod, which in turn needs a node of the wave."""
+    """Finish the gate of the nodes whose DaemonSets may need a drained pod, which in turn needs a cordoned node of the wave."""
     if members := [member for member in wave if member.verdict.losses]:
-        yield cordons.step([member.node for member in wave])
+        if nodes := debts.waited_for(run, [member.node for member in wave]):
+            yield cordons.step(nodes)
         yield CheckDaemonSets(f"Check the DaemonSets of {names(members)}", action, members)
 
 
@@ -104,15 +104,13 @@ class RecordBaseline(WaveStep):
 
 @dataclass(frozen=True)
 class ApplyChange(WaveStep):
-    """Gives nodes the change. If it can be rolled back, a request to stop waits until that is decided."""
+    """Gives nodes the change."""
 
     activity, changes_machines = "apply the change", True
 
     def execute(self, run: Run) -> Result:
-        run.defers_stop = self.action.can_roll_back
         for member in self.wave:
             trials.begin(run, member)
-            member.changed_at = time.monotonic()
         updates = self.action.apply(run, self.wave)
         for member in self.wave:
             member.report(updates[member.name])
@@ -125,8 +123,8 @@ class CheckNode(WaveStep):
     """
     Waits until nodes work as before.
 
-    The wait ends early for a node on which only pods are missing while a drained pod waits for any node of the wave. Such a
-    node has a verdict with losses, and no failure yet.
+    The wait ends early for a node on which only pods are missing while a drained pod waits for the wave. Such a node has a
+    verdict with losses, and no failure yet.
     """
 
     activity, changes_machines = "pass the gate", True
@@ -135,8 +133,7 @@ class CheckNode(WaveStep):
         waited_for = set[str]()
 
         def is_blocked(name: str) -> bool:
-            with suppress(FormulaError):  # the gate still has to decide
-                waited_for.update([name] if debts.are_waited_for(run, [member.node for member in self.wave]) else ())
+            waited_for.update([name] if debts.waited_for(run, [member.node for member in self.wave]) else ())
             return name in waited_for
 
         applied = [member for member in self.wave if not member.update["error"]]
@@ -147,7 +144,7 @@ class CheckNode(WaveStep):
         self._examine(run, [member for member in self.wave if member.update["error"]])
         return self._result()
 
-    def _pass_gate(self, run: Run, members: Wave, is_blocked: Callable[[str], bool]) -> None:
+    def _pass_gate(self, run: Run, members: Wave, is_blocked: Callable[[str], bool] = lambda name: False) -> None:
         began, timeout_s = time.monotonic(), self.action.timeout_s(run, self.wave)
         verdicts = gate.wait(run, members, timeout_s, is_blocked)
         canaries = [member for member in members if member.is_canary and not verdicts[member.name].losses]
@@ -181,10 +178,10 @@ class CheckNode(WaveStep):
 
 @dataclass(frozen=True)
 class CheckDaemonSets(CheckNode):
-    """Waits until nodes work as before, now that they take pods again."""
+    """Waits until nodes work as before, now that the drained pods can return."""
 
     def execute(self, run: Run) -> Result:
-        self._pass_gate(run, self.wave, lambda name: False)
+        self._pass_gate(run, self.wave)
         for member in self.wave:
             self._judge(run, member)
         return self._result()

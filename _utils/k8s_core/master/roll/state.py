@@ -57,6 +57,16 @@ class Roll:
     def having(self, state: NodeState) -> list[NodeProgress]:
         return [member for member in self.members if member.state is state]
 
+    def passed(self) -> list[NodeProgress]:
+        """Return the nodes that have passed the gate with the change. One that an earlier run has changed may be due again."""
+        inherited = [member for member in self.having(NodeState.WAITING) if member.trial is member.node.notes["trial"]]
+        return [member for member in (*self.having(NodeState.DONE), *inherited) if member.trial["stage"] == "passed"]
+
+    def is_deciding(self) -> bool:
+        """Tell whether a stop would now leave a change neither kept nor rolled back, or a failure unreported."""
+        has_failure = any(member.failure and member.state is not NodeState.SET_ASIDE for member in self.members)
+        return has_failure or (self.action.can_roll_back and any(member.is_undecided for member in self.members))
+
     def is_suspect(self, node: Node) -> bool:
         """Tell whether a node that worked has got this change, and has not passed the gate with it."""
         return bool(node.trial) and node.is_on_trial(self.action.name, self.action.change(node))

@@ -1,7 +1,7 @@
 """This module tells the operator why a roll stops, and what to do next."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, refusal, warning
 from k8s_core.master.nodes import aside
@@ -19,18 +19,25 @@ JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u flannel
 
 @dataclass(frozen=True)
 class Harm(Report):
-    """Fails the run because the change has made a node worse."""
+    """Fails the run because the change has made nodes worse."""
+
+    members: Wave = field(kw_only=True)
+
+    def execute(self, run: Run) -> Result:
+        for member in self.members:
+            member.failure = None  # it is reported now
+        return self.result
 
 
 def changed(run: Run, roll: Roll) -> list[NodeProgress]:
     """Return the nodes that have passed with the change. One that the operator has deleted or cordoned since is theirs."""
-    members = [member for member in roll.having(NodeState.DONE) if member.has_trial and member.node.api and not member.was_down]
+    members = [member for member in roll.passed() if member.node.api and not member.was_down]
     if run.request.skip or run.config["rollout"]["ignore"]:
         members = [member for member in members if not (member.node.is_skipped or ignores(run, "node-gate", member.node))]
     return [member for member in members if member.node.cordon != "operator"]
 
 
-def for_harm(run: Run, roll: Roll, kind: type[Report] = Harm) -> Iterator[Step]:
+def for_harm(run: Run, roll: Roll) -> Iterator[Harm]:
     """Yield the step that fails the run for the nodes whose failure has not been reported yet."""
     failures = {member: member.failure for member in roll.members if member.failure and member.state is not NodeState.SET_ASIDE}
     if not (first := [member for member, failure in failures.items() if failure.moment is not Moment.EXPECTED]):
@@ -40,19 +47,19 @@ def for_harm(run: Run, roll: Roll, kind: type[Report] = Harm) -> Iterator[Step]:
     cured = [node for node, own in expected.items() if own.rollback is RollbackState.DONE and not own.after_rollback.losses]
     notes += [f"{node}: {failure.reason}" for node, failure in expected.items() if node not in cured]
     notes += [f"{some(cured)}: rolled back, too, before the same could happen there."] if cured else []
+    if retries := [member.name for member in roll.having(NodeState.WAITING) if member.retry and member.retry.wave]:
+        notes.append(f"{some(retries)}: rolled back after a failure, and not changed again.")
     if any(failures[member].moment is Moment.LATE for member in first) and (keeping := changed(run, roll)):
         advice = " To undo that, revert the pillar, and deploy." if roll.action.can_revert else ""
         notes.append(f"{some(member.name for member in keeping)}: no worse so far after the same {name}.{advice}")
     errors = {member.name: _reason(name, failures[member]) for member in first}
     text = "\n".join([*by_reason(errors), *notes, advise(run, first, notes)])
-    for member in failures:
-        member.failure = None
-    yield kind(roll.action.title(first), Result(text, Outcome.FAILED, concerns=some(errors)), about="nodes")
+    yield Harm(roll.action.title(first), Result(text, Outcome.FAILED, concerns=some(errors)), about="nodes", members=[*failures])
 
 
 def report_however_it_ends(run: Run, roll: Roll) -> None:
     """Make sure that a harm is reported even if the run is stopped, or fails for another reason, before the roll does that."""
-    run.fail_later(lambda run: for_harm(run, roll, LateFailure))
+    run.fail_later(lambda run: [LateFailure(step.title, step.result, about=step.about) for step in for_harm(run, roll)])
 
 
 def for_troubles(run: Run, roll: Roll) -> Iterator[Step]:

@@ -38,6 +38,7 @@ def observe(run: Run, action: Action, member: NodeProgress, observation: Observa
 
 def begin(run: Run, member: NodeProgress) -> None:
     """Record that the node is changed now, so that a later run checks it if this run ends early."""
+    member.changed_at = member.changed_at or time.monotonic()
     if not member.has_trial:
         return
     is_drained = member.is_drained and not ignores(run, "drain", member.node)

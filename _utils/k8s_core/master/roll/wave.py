@@ -20,16 +20,12 @@ def steps(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
     with progress.of_wave(run, roll, [member.name for member in wave]):
         for member in wave:
             member.begin(len(roll.waves))
-        try:
-            for stage in action.stages:
-                if active := [member for member in wave if member.state is NodeState.ACTIVE]:
-                    yield from stage(run, action, active)
-                    yield from failures.steps(run, roll, active)
-                if not any(member.state is NodeState.ACTIVE and member.trial["stage"] == "open" for member in wave):
-                    yield from stopping.for_harm(run, roll)
-                    run.defers_stop = False
-        finally:
-            run.defers_stop = False
+        for stage in action.stages:
+            if active := [member for member in wave if member.state is NodeState.ACTIVE]:
+                yield from stage(run, action, active)
+                yield from failures.steps(run, roll, active)
+            if not any(member.is_undecided for member in wave):
+                yield from stopping.for_harm(run, roll)
     for member in (member for member in wave if member.state is NodeState.ACTIVE):
         member.state = NodeState.DONE
         aside.forget(run, member.node, action.name)

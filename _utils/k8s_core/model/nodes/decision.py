@@ -13,7 +13,7 @@ from k8s_core.model.nodes.node_health import PRESSURE
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeState, Retry, RollbackState
 
 MARGIN_S = 90  # by which a late failure may be later at the second attempt
-MAX_WATCH_S = 600  # for which a roll waits for a late failure to return
+MAX_RETURN_S = 600  # for which a roll waits for a late failure to return
 
 
 class Decision(enum.Enum):
@@ -37,7 +37,7 @@ def decide(progress: NodeProgress, nodes: Collection[NodeProgress]) -> Decision:
         return Decision.STOP
     if progress.retry:
         return Decision.UNDO if _has_returned(failure, progress.retry) else Decision.STOP
-    if is_suspicious(failure):
+    if is_cured_late(failure):
         # A drain for the rollback removes the failing pods, so it cures them in any case, and a second one proves nothing.
         return Decision.STOP if progress.trial["needs_drain"] or _has_precedent(failure, nodes) else Decision.RETRY
     if _is_of_tenant(progress, failure) and _may_be_chance(progress, failure, nodes):
@@ -45,7 +45,7 @@ def decide(progress: NodeProgress, nodes: Collection[NodeProgress]) -> Decision:
     return Decision.STOP
 
 
-def is_suspicious(failure: Failure) -> bool:
+def is_cured_late(failure: Failure) -> bool:
     """Tell whether a late failure has ended with the rollback. A pod that was restarting anyway looks just the same."""
     is_cured = not failure.after_rollback.losses or _has_helped(failure)
     return failure.moment is Moment.LATE and failure.rollback is RollbackState.DONE and is_cured
@@ -53,7 +53,7 @@ def is_suspicious(failure: Failure) -> bool:
 
 def watch_s(retry: Retry | None) -> float:
     """Return for how long after its gate a node has to work until the roll goes on."""
-    return min(retry.delay_s + MARGIN_S, MAX_WATCH_S) if retry and retry.delay_s else 0
+    return min(retry.delay_s + MARGIN_S, MAX_RETURN_S) if retry and retry.delay_s else 0
 
 
 def _is_own_trouble(progress: NodeProgress, failure: Failure) -> bool:
@@ -66,7 +66,7 @@ def _has_helped(failure: Failure) -> bool:
 
 
 def _has_returned(failure: Failure, retry: Retry) -> bool:
-    """Tell whether a suspicious failure has come and gone with the change a second time, and about as soon."""
+    """Tell whether a late failure has come and gone with the change a second time, and about as soon."""
     is_alike = bool(failure.subjects & retry.subjects) and failure.delay_s <= 2 * retry.delay_s + MARGIN_S
     return bool(retry.delay_s) and is_alike and not failure.after_rollback.losses
 

@@ -114,9 +114,14 @@ class NodeProgress:
         """Tell whether the node has a baseline, and so has to pass the gate."""
         return bool(self.trial["changes"])
 
+    @property
+    def is_undecided(self) -> bool:
+        """Tell whether the node has got the change in this attempt, and has neither passed nor failed with it."""
+        return self.state is NodeState.ACTIVE and bool(self.changed_at) and self.trial["stage"] == "open"
+
     def begin(self, wave: int) -> None:
         """Begin an attempt in the wave with this number."""
-        self.state, self.wave = NodeState.ACTIVE, wave
+        self.state, self.wave, self.changed_at = NodeState.ACTIVE, wave, 0
         self.is_drained, self.update, self.verdict, self.trouble, self.failure = False, outcome(), GateVerdict(), None, None
 
     def report(self, update: Update) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from k8s_core.master.state import node_notes
 from k8s_core.model.nodes.check import Failed
-from k8s_core.model.nodes.decision import MARGIN_S, MAX_WATCH_S, Decision, decide, watch_s
+from k8s_core.model.nodes.decision import MARGIN_S, MAX_RETURN_S, Decision, decide, watch_s
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeState, Retry, RollbackState
 from k8s_core.model.nodes.verdict import GateVerdict
@@ -96,4 +96,4 @@ def test_decision(progress, others, expected):
 
 def test_only_a_late_failure_is_watched_for_and_not_for_ever():
     retries = (None, retry("db"), retry("db", 100), retry("db", 9000))
-    assert [*map(watch_s, retries)] == [0, 0, 100 + MARGIN_S, MAX_WATCH_S]
+    assert [*map(watch_s, retries)] == [0, 0, 100 + MARGIN_S, MAX_RETURN_S]
