@@ -79,6 +79,7 @@ stranded_claims = offer_with(_running, nodes.stranded)
 
 # Drains and waves
 outlook = offer_with(_running, planning.outlook)
+debts_of = offer_with(_running, drain.debts_of)
 begin_drain = offer_with(_running, drain.begin)
 evict = offer_with(_running, drain.evict)
 shortfalls = offer_with(_running, drain.shortfalls)

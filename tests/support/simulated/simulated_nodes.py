@@ -590,6 +590,9 @@ class Nodes:
             own.annotations["obstacle"] = obstacles.get(name, "")
         return {}
 
+    def debts_of(self, _, names):
+        return self._really(evictions.debts_of, names)
+
     def begin_drain(self, _, names):
         able = [name for name, node in self.listed(_, names).items() if node_reports.can_drain(node)]
         self.cordon(_, able)

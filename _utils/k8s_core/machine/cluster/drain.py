@@ -31,10 +31,15 @@ def begin(api: Instance, names: Collection[str]) -> dict[str, DrainStart]:
     """
     able = [name for name, node in nodes.listed(api, names).items() if node_reports.can_drain(node)]
     nodes.cordon(api, able)
-    with Client(api, TRIES) as client:
-        workloads = _Workloads(client, Owners(client))
-        owed = {name: workloads.debts_for(nodes.pods_on(client, name)) for name in able}
+    owed = debts_of(api, able)
     return {name: {"node": node, "debts": owed.get(name, {})} for name, node in nodes.listed(api, names).items()}
+
+
+def debts_of(api: Instance, names: Collection[str]) -> dict[str, dict[str, Debt]]:
+    """Return by node what its drain would owe to the workloads on it."""
+    with Client(api, TRIES) as client:
+        workloads = _LiveWorkloads(client, Owners(client))
+        return {name: workloads.debts_for(nodes.pods_on(client, name)) for name in names}
 
 
 def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
@@ -42,7 +47,7 @@ def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
     result = {}
     with Client(api, TRIES) as client:
         owners = Owners(client)
-        workloads = _Workloads(client, owners)
+        workloads = _LiveWorkloads(client, owners)
         for key in owed:
             debt, pods = workloads.remaining(key, owed[key]), workloads.pods(key)
             if sum(map(debts.serves, pods)) >= debt["ready"]:
@@ -112,7 +117,7 @@ def _hold_beside_unmanaged(pod: Object) -> Hold:
     return drain.UNFINISHED if drain.ends_by_itself(pod) else drain.UNMANAGED
 
 
-class _Workloads:
+class _LiveWorkloads:
     """Lists the pods of each namespace once. An owner's status would not do, because it still counts a pod just evicted."""
 
     def __init__(self, client: Client, owners: Owners) -> None:
@@ -162,7 +167,7 @@ class _Floors:
     ) -> None:
         self._client, self._owners = client, owners
         self._owed, self._unpaced, self._placeless = owed, unpaced, placeless
-        self._workloads, self._now = _Workloads(client, owners), time.time()
+        self._workloads, self._now = _LiveWorkloads(client, owners), time.time()
         self._counts: dict[str, Counts] = {}
         self._selectors: dict[str, list[Object]] = {}
         self._volumes: dict[str, list[Object]] = {}

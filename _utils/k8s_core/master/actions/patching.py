@@ -8,11 +8,12 @@ from k8s_core.master.actions.reboot_progress import RebootProgress
 from k8s_core.master.controllers.steps import CheckHealth, options
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, inventory, jobs
+from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
 from k8s_core.master.roll import (
     conditions,
     cordons,
+    debts,
     planning,
     recheck,
 )
@@ -46,11 +47,16 @@ def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, st
     }, {} if run.request.is_preview else replies.errors
 
 
+def record_debts(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
+    """Record the debts before the SLS. The drain would not count the pods that the SLS has broken, nor would the gate."""
+    if run.request.reboot.sls and (members := [member for member in wave if member.node.serves]):
+        yield debts.RecordDebts(f"Count the ready pods of {roll_stages.names(members)}", members)
+
+
 def apply_sls(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
-    """Apply the operator's SLS while the machines still serve. None gets them twice in one run."""
-    wave = [member for member in wave if member.name not in run.kept(aside.AsideList).patched]
+    """Apply the operator's SLS while the machines still serve."""
     minions, sls, progress = [member.node.minion for member in wave], run.request.reboot.sls, run.kept(Patching).progress
-    if sls and minions:
+    if sls:
         yield ApplyOwn(f"Apply {', '.join(sls)} on {some(minions)}", minions, sls, wave=wave, progress=progress)
         if not run.test and minions[0] in run.config["controllers"]:
             yield from check_controllers(run, minions)
@@ -101,6 +107,7 @@ class Patching(Action):
     name = "reboot"
     stages = (
         roll_stages.record_baseline,
+        record_debts,
         apply_sls,
         find_due,
         check_drain_again,

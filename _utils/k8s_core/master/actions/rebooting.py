@@ -12,7 +12,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import aside, inventory
 from k8s_core.master.nodes.wording import some
-from k8s_core.master.roll import cordons, debts, gate, loop, polling, preflight, stages
+from k8s_core.master.roll import cordons, debts, gate, loop, polling, preflight
 from k8s_core.master.roll import progress as wave_progress
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.types import Config
@@ -167,8 +167,6 @@ def _carry_out(run: Run, progress: RebootProgress, plan: RebootPlan, reboots: Ro
         yield patching.mark_done(progress, finished)
     for minion in finished:
         aside.forget(run, plan.members[minion], aside.REBOOT)
-    if run.request.reboot.sls and not run.test:
-        yield from _repair(run, reboots, [node for node in nodes if node.minion in progress.machines])
     yield from loop.steps(run, reboots)
     yield from debts.remaining(run)
     if troubled := [node for node in troubled if progress[node.minion].is_done and not run.test]:
@@ -178,20 +176,6 @@ def _carry_out(run: Run, progress: RebootProgress, plan: RebootPlan, reboots: Ro
     if run.set_aside and not run.test and (unfinished := operations.find(run, OperationKind.REBOOT)):
         yield operations.End("Record the end of the operation", unfinished)  # or the next patch day would take only these nodes
     yield from aside.name_skipped(run)
-
-
-def _repair(run: Run, reboots: Roll, reached: Sequence[Node]) -> Iterator[Step]:
-    """
-    Give the SLS at once to the nodes whose workloads have not recovered from an earlier run of this reboot.
-
-    No wave begins until they have, and the correction may be what they need. These nodes are then on trial, so they go first.
-    """
-    for member in (NodeProgress(node) for node in reached if node.notes["debts"] and not node.is_in_drain):
-        yield from stages.record_baseline(run, reboots.action, [member])
-        if not member.trouble:
-            yield from patching.apply_sls(run, reboots.action, [member])
-        if member.trouble:  # its wave tries again, but the run may end before that
-            yield warning(f"Patch {member.name}", f"{member.name}: {member.trouble.reason}")
 
 
 def _repetition(run: Run, members: Iterable[Node]) -> str:

@@ -18,8 +18,17 @@ from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import debts
 from k8s_core.model.nodes.debts import Debt, Shortfall
 from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.progress import Wave
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system.waiting import Deadline
+
+
+def store(run: Run, wave: Wave, owed: Mapping[str, Mapping[str, Debt]]) -> None:
+    """Add to the debts of nodes. Nothing is owed for the pods that the operator lets go although they have no place."""
+    for member in (member for member in wave if member.name in owed):
+        merged = debts.merged(member.node.notes["debts"], owed[member.name])
+        member.node.notes["debts"] = {key: debt for key, debt in merged.items() if key not in member.placeless}
+        inventory.save(run, member.node)
 
 
 def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
@@ -68,6 +77,18 @@ def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iter
 
 def _shortfalls(run: Run, owed: dict[str, Debt]) -> dict[str, Shortfall]:
     return jobs.ask(run, remote.api.shortfalls(owed)) if owed else {}
+
+
+@dataclass(frozen=True)
+class RecordDebts(Step):
+    """Stores the debts of nodes ahead of their drain."""
+
+    wave: Wave
+    part, listed = "drain", False
+
+    def execute(self, run: Run) -> Result:
+        store(run, self.wave, jobs.ask(run, remote.api.debts_of([member.name for member in self.wave])))
+        return Result()
 
 
 @dataclass(frozen=True)

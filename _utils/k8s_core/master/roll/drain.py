@@ -5,14 +5,14 @@ from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import inventory, jobs
+from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import accepts_loss, by_reason, ignores, override, some
 from k8s_core.master.roll import cordons, polling
 from k8s_core.master.roll.action import Action
-from k8s_core.master.roll.debts import of_nodes
+from k8s_core.master.roll.debts import of_nodes, store
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.nodes import debts, node_reports
 from k8s_core.model.nodes import drain as rules
+from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.debts import DrainStart
 from k8s_core.model.nodes.drain import RemainingPod
@@ -89,15 +89,8 @@ def _begin(run: Run, members: Wave) -> dict[str, DrainStart]:
         if able.keys() == starts.keys():
             break
     run.stop_if_requested()
-    _store_debts(run, members, able)
+    store(run, members, {name: start["debts"] for name, start in able.items()})
     return able
-
-
-def _store_debts(run: Run, members: Wave, starts: Mapping[str, DrainStart]) -> None:
-    for member in (member for member in members if member.name in starts):
-        owed = {key: debt for key, debt in starts[member.name]["debts"].items() if key not in member.placeless}
-        member.node.notes["debts"] = debts.merged(member.node.notes["debts"], owed)
-        inventory.save(run, member.node)
 
 
 def _evict(run: Run, members: Wave, deadline: Deadline) -> tuple[list[str], Mapping[str, list[RemainingPod]]]:
@@ -114,7 +107,7 @@ def _evict(run: Run, members: Wave, deadline: Deadline) -> tuple[list[str], Mapp
             names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
         busy = [name for name in names if not uids or name in left]
         if paced := [name for name in busy if any(pod["cause"] == "paced" for pod in left.get(name, ()))]:
-            _store_debts(run, members, jobs.ask(run, remote.api.begin_drain(paced)))  # a workload may have gained pods
+            store(run, members, jobs.ask(run, remote.api.debts_of(paced)))  # a workload may have gained pods
         owed = of_nodes(member.node for member in members)
         left = jobs.ask(run, remote.api.evict(busy, forced, uids, unpaced, owed, placeless)) if busy else {}
         return rules.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})

@@ -47,7 +47,7 @@ def pool(run: Run, node: Node) -> str:
 def rank(run: Run, roll: Roll, member: NodeProgress) -> Rank:
     node, is_controller = member.node, pool(run, member.node) == CONTROLLERS
     has_failed = member.retry or (roll.action.has_rolled_back(node) and not member.was_down)
-    if has_failed or node.notes["debts"] or roll.is_suspect(node):
+    if has_failed or (node.notes["debts"] and member.drain != "no") or roll.is_suspect(node):
         return Rank.UNFINISHED
     if is_controller and roll.action.begins_with_controllers:
         return Rank.EARLY_CONTROLLER

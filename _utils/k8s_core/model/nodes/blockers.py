@@ -182,6 +182,15 @@ def _of_budgets(node: NodeInfo, pods: Collection[PodInfo]) -> Iterator[Blocker]:
         elif is_stuck:
             verdict = "never allows an eviction" if budget.is_never else f"allows no eviction {budget.fault}"
             yield _blocker(node, "budget", budget.name, f"the budget {budget.name} {verdict}")
+            yield from _of_last_pods(node, pod.workload, pods) if pod.workload else ()
+
+
+def _of_last_pods(node: NodeInfo, workload: Workload, pods: Collection[PodInfo]) -> Iterator[Blocker]:
+    """Yield the workload whose budget holds its last pods, or its majority, on this node, with the pod that is the cause."""
+    taken = sum(pod.workload is workload and not pod.error for pod in pods)
+    if workload.down and taken and not drain.survives(workload.settled, taken):
+        subject, title = _named(workload)
+        yield _blocker(node, "degraded", subject, f"{title} depends on its pods here, as {workload.cause}")
 
 
 def _of_waiting_pods(node: NodeInfo, forecasts: Mapping[PodInfo, PodForecast]) -> Iterator[Blocker]:
@@ -235,7 +244,7 @@ def _of_replicas(
     elif is_degraded:
         subject, title = _named(workload)
         outcome = "would be left without a majority" if is_fatal else "loses another one"
-        said = f"{title} has no budget, already lacks {counts.down} of {counts.wanted} members, and {outcome}"
+        said = f"{title} has no budget, already lacks {counts.down} of {counts.wanted} members, and {outcome} ({workload.cause})"
         yield _blocker(node, "degraded", subject, said, blocks=is_fatal and not is_overridden)
 
 

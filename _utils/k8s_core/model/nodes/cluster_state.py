@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from k8s_core.model.nodes import displacement, drain, floor, node_gate, node_reports
+from k8s_core.model.nodes import debts, displacement, drain, floor, node_gate, node_reports
 from k8s_core.model.nodes.displacement import Constraint
 from k8s_core.model.nodes.drain import LASTING_S, Counts
 from k8s_core.model.nodes.node_reports import NodeObject
@@ -54,6 +54,7 @@ class Workload:
     total: int = 0
     ready: int = 0
     down: int = 0  # its pods that have not been ready for a long time
+    cause: str = ""  # names one of them, and why
 
     @property
     def settled(self) -> Counts:
@@ -183,6 +184,7 @@ class ClusterState:
             workload.total += 1
             workload.ready += is_ready and not is_leaving
             workload.down += is_down
+            workload.cause = workload.cause or (debts.cause([pod]) if is_down else "")
         return workload
 
     def _demand(self, pod: Object) -> Demand:

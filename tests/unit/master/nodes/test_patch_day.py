@@ -114,13 +114,13 @@ def test_unmet_condition_of_the_site_stops_the_roll_before_the_next_wave(cluster
 # -- the preview
 
 
-@pytest.mark.parametrize(("ready", "is_advised"), [(["w3", "w4"], True), (["w3"], False)], ids=["majority", "last member"])
-def test_degraded_database_sets_a_node_aside_and_no_advice_finishes_it_off(cluster, ready, is_advised):
+@pytest.mark.parametrize("ready", [["w3", "w4"], ["w3"]], ids=["majority", "last member"])
+def test_degraded_database_sets_a_node_aside_and_no_advice_finishes_it_off(cluster, ready):
     for name in (*ready, "w5"):
         cluster.machines[name].kubelet.pods = [objects.pod(f"db-{name}", name, "db", "StatefulSet", is_ready=name in ready)]
     trace = reboot(cluster, nodes=("w2", "w3"))
     assert ([*trace.runs[0].set_aside], rebooted(cluster), cordoned(cluster)) == (["w3"], ["w2"], [])
-    assert ("ignore=workloads:w3" in trace.text, "ignore=" in trace.text) == (is_advised, is_advised)
+    assert "ignore=" not in trace.text
 
 
 def test_declared_taint_leaves_no_place_for_a_pod_that_needs_its_node(cluster):

@@ -164,8 +164,19 @@ def test_no_command_drains_while_an_earlier_one_owes_a_pod(cluster, first, secon
     cluster.wait(86400)
     assert (second(cluster).outcome, disturbed(cluster), db.lowest) == (Outcome.FAILED, ["w1"], 2)
     db.start_s = 10
-    cluster.wait(2 * 86400)
+    cluster.wait(3 * 86400)
     assert (second(cluster).errors, disturbed(cluster), db.lowest) == ([], WORKERS, 2)
+
+
+@pytest.mark.parametrize("requires_reboot", [True, False])
+def test_sls_that_breaks_a_running_pod_before_its_drain_reaches_no_other_member(cluster, requires_reboot):
+    db = database(cluster, fails_with=CRASHES, needs_primary=True)
+    for machine in cluster.machines.values():
+        machine.requires_reboot = requires_reboot
+    options = RebootArguments(("w*",), sls=(f"site.now.{CRASHES}",), if_required=True, timeout_s=0)
+    for _ in range(2):
+        assert cluster.run("reboot", confirm=True, reboot=options).outcome is Outcome.FAILED
+        assert ([name for name in WORKERS if cluster.machines[name].patches], db.ready) == (["w1"], 0)
 
 
 def test_override_of_the_gate_leaves_the_wait_for_workloads_on(cluster):
