@@ -3,7 +3,7 @@
 import pytest
 
 from k8s_core.machine.cluster import drain
-from k8s_core.machine.cluster.owners import Owners
+from k8s_core.machine.cluster.wishes import Owners
 from k8s_core.model.nodes.debts import Wish
 from k8s_core.system import waiting
 from tests.support import TIMEOUT_S, loopback_api

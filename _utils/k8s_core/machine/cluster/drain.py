@@ -11,7 +11,7 @@ from k8s_core.machine.clients import apiserver
 from k8s_core.machine.clients.apiserver import Client, Object
 from k8s_core.machine.cluster import nodes
 from k8s_core.machine.cluster.nodes import CONFLICT, TRIES
-from k8s_core.machine.cluster.owners import Owners
+from k8s_core.machine.cluster.wishes import Owners
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import debts, displacement, drain, floor, node_reports
 from k8s_core.model.nodes.debts import Debt, DrainStart, Shortfall

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple, TypedDict
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes import displacement, drain
-from k8s_core.model.nodes.cluster_state import Budget, NodeInfo, PodInfo, Workload
+from k8s_core.model.nodes.cluster_state import Budget, NodeInfo, PodInfo, WorkloadInfo
 from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.scheduling import NodeIndex, Placement
 from k8s_core.model.util import grouping, messages
@@ -46,7 +46,9 @@ class PodForecast(NamedTuple):
     lacks_peers: bool = False  # other nodes would suit it, but none of them takes pods
 
 
-Group = Budget | Workload | str  # what limits evictions. A text stands for the pods of a namespace that an operator looks after
+Group = (
+    Budget | WorkloadInfo | str
+)  # what limits evictions. A text stands for the pods of a namespace that an operator looks after
 
 
 @dataclass
@@ -89,7 +91,7 @@ def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str], marks
 
 
 def _forecasts(
-    node: NodeInfo, workloads: Mapping[Workload, Sequence[PodInfo]], index: NodeIndex, marks: Marks | None
+    node: NodeInfo, workloads: Mapping[WorkloadInfo, Sequence[PodInfo]], index: NodeIndex, marks: Marks | None
 ) -> dict[PodInfo, PodForecast]:
     """Return the forecast of each pod. Each step takes the pods that the earlier ones would still let move."""
     forecasts = {pod: _by_constraint(node, pod, index, marks) for pods in workloads.values() for pod in pods}
@@ -131,7 +133,7 @@ def _obstacle_to_return(node: NodeInfo, pod: PodInfo, index: NodeIndex, marks: M
     return ""
 
 
-def _by_spread(node: NodeInfo, workload: Workload, pods: Sequence[PodInfo], index: NodeIndex) -> dict[PodInfo, PodForecast]:
+def _by_spread(node: NodeInfo, workload: WorkloadInfo, pods: Sequence[PodInfo], index: NodeIndex) -> dict[PodInfo, PodForecast]:
     """Return the forecasts of the pods that a strict spread keeps from moving."""
     counts = [index.held_by_spread(node, workload, pods, spread) for spread in workload.spreads]
     selector = workload.spreads[counts.index(max(counts))].get("labelSelector")
@@ -185,7 +187,7 @@ def _of_budgets(node: NodeInfo, pods: Collection[PodInfo]) -> Iterator[Blocker]:
             yield from _of_last_pods(node, pod.workload, pods) if pod.workload else ()
 
 
-def _of_last_pods(node: NodeInfo, workload: Workload, pods: Collection[PodInfo]) -> Iterator[Blocker]:
+def _of_last_pods(node: NodeInfo, workload: WorkloadInfo, pods: Collection[PodInfo]) -> Iterator[Blocker]:
     """Yield the workload whose budget holds its last pods, or its majority, on this node, with the pod that is the cause."""
     taken = sum(pod.workload is workload and not pod.error for pod in pods)
     if workload.down and taken and not drain.survives(workload.settled, taken):
@@ -211,7 +213,7 @@ def _unmanaged(node: NodeInfo, pod: PodInfo) -> Blocker:
     return _blocker(node, "unmanaged-pod", pod.name, f"the pod {pod.name} has no owner, {ending}", pod.is_service)
 
 
-def _of_placement(node: NodeInfo, workload: Workload, left: Sequence[PodForecast], is_overridden: bool) -> Iterator[Blocker]:
+def _of_placement(node: NodeInfo, workload: WorkloadInfo, left: Sequence[PodForecast], is_overridden: bool) -> Iterator[Blocker]:
     """Yield what becomes of the pods of a workload that do not move."""
     if not left:
         return
@@ -229,7 +231,7 @@ def _of_placement(node: NodeInfo, workload: Workload, left: Sequence[PodForecast
 
 
 def _of_replicas(
-    node: NodeInfo, workload: Workload, pods: Sequence[PodInfo], waiting: int, is_overridden: bool
+    node: NodeInfo, workload: WorkloadInfo, pods: Sequence[PodInfo], waiting: int, is_overridden: bool
 ) -> Iterator[Blocker]:
     """Yield what it means for a workload to lose these pods. Those that are not ``waiting`` leave one after another."""
     if all(pod.error or _is_guarded(pod) for pod in pods):
@@ -248,7 +250,7 @@ def _of_replicas(
         yield _blocker(node, "degraded", subject, said, blocks=is_fatal and not is_overridden)
 
 
-def _named(workload: Workload) -> tuple[str, str]:
+def _named(workload: WorkloadInfo) -> tuple[str, str]:
     key = WorkloadKey.parse(workload.key)
     return f"{key.namespace}/{key.name}", key.title
 

@@ -43,7 +43,7 @@ class Budget:
 
 
 @dataclass(eq=False, slots=True)
-class Workload:
+class WorkloadInfo:
     """Counts the pods of a Deployment, a StatefulSet or another owner."""
 
     key: str  # NAMESPACE/KIND/NAME
@@ -79,7 +79,7 @@ class PodInfo:
     key: str
     name: str  # NAMESPACE/NAME
     owner: str  # NAMESPACE/KIND/NAME of its controlling owner, whose pods all have the same template; "" without one
-    workload: Workload | None  # None without an owner, and for a pod that ends by itself
+    workload: WorkloadInfo | None  # None without an owner, and for a pod that ends by itself
     budgets: Sequence[Budget]
     demand: Demand
     stays: bool  # a drain leaves it on the node
@@ -118,7 +118,7 @@ class ClusterState:
     ) -> None:
         self.nodes = {node["metadata"]["name"]: _node(node) for node in nodes}
         self.constraints: dict[str, Constraint] = {}
-        self._workloads: dict[str, Workload] = {}
+        self._workloads: dict[str, WorkloadInfo] = {}
         self._demands: dict[Demand, Demand] = {}
         self._budgets: dict[tuple[str, ...], list[Budget]] = collections.defaultdict(list)  # by namespace and one label
         selecting = [_budget(budget, now) for budget in budgets if budget["spec"].get("selector") is not None]
@@ -172,13 +172,13 @@ class ClusterState:
             )
         )
 
-    def _count(self, pod: Object, is_ready: bool, is_down: bool) -> Workload | None:
+    def _count(self, pod: Object, is_ready: bool, is_down: bool) -> WorkloadInfo | None:
         """Count a pod for its workload, and return that. Only a stateless workload replaces a pod that is still terminating."""
         if not (key := drain.replica_of(pod)):
             return None
         if key not in self._workloads:
             spreads = [*filter(_is_strict, pod["spec"].get("topologySpreadConstraints", ()))]
-            self._workloads[key] = Workload(key, drain.is_stateful(key), spreads)
+            self._workloads[key] = WorkloadInfo(key, drain.is_stateful(key), spreads)
         workload, is_leaving = self._workloads[key], drain.is_leaving(pod)
         if workload.is_stateful or not is_leaving:
             workload.total += 1

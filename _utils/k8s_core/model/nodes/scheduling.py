@@ -9,7 +9,7 @@ import math
 from collections.abc import Collection, Iterable, Sequence
 
 from k8s_core.model.nodes import displacement
-from k8s_core.model.nodes.cluster_state import HOST_PORT, ClusterState, Demand, NodeInfo, Object, PodInfo, Workload
+from k8s_core.model.nodes.cluster_state import HOST_PORT, ClusterState, Demand, NodeInfo, Object, PodInfo, WorkloadInfo
 from k8s_core.model.nodes.displacement import Constraint
 
 Filling = tuple[collections.Counter[str], collections.Counter[int]]
@@ -29,7 +29,7 @@ class NodeIndex:
         self._eligible: dict[str, list[NodeInfo]] = {}
         self._by_room: dict[Demand, list[NodeInfo]] = {}
         self._domains: dict[tuple[str, str], collections.Counter[str]] = {}
-        self._fillings: dict[tuple[Workload, str, str], Filling] = {}
+        self._fillings: dict[tuple[WorkloadInfo, str, str], Filling] = {}
 
     def eligible(self, constraint: str) -> list[NodeInfo]:
         """Return the nodes whose labels and taints allow a pod, whatever their state. Those that take pods come first."""
@@ -51,7 +51,7 @@ class NodeIndex:
             self._by_room[size] = sorted(nodes, key=room.__getitem__, reverse=True)
         return self._by_room[size]
 
-    def held_by_spread(self, node: NodeInfo, workload: Workload, pods: Sequence[PodInfo], spread: Object) -> int:
+    def held_by_spread(self, node: NodeInfo, workload: WorkloadInfo, pods: Sequence[PodInfo], spread: Object) -> int:
         """
         Return how many of these pods a strict spread would allow only on their own node.
 
@@ -79,7 +79,7 @@ class NodeIndex:
             self._domains[constraint, key] = collections.Counter(own[key] for own in labels if key in own)
         return self._domains[constraint, key]
 
-    def _filling(self, workload: Workload, constraint: str, key: str) -> Filling:
+    def _filling(self, workload: WorkloadInfo, constraint: str, key: str) -> Filling:
         """Count a workload's pods by domain, and the open domains by their number of those pods."""
         if (workload, constraint, key) not in self._fillings:
             domains = self._open_domains(constraint, key)
