@@ -15,6 +15,7 @@ from k8s_core.model.runs.request import RebootArguments, Request, Workflow
 from tests.support.simulated.simulated_nodes import Nodes
 
 TARGET = 12
+SHORT_ROLLS = 3  # of the smaller cluster, before and after each roll of the larger one
 SPARE = 4  # further nodes that a controller sees, so that drained pods have a place
 whole_outlook = Nodes.outlook
 
@@ -29,39 +30,45 @@ def outlook_of_few(nodes, minion, order, changed, asked):
         return whole_outlook(nodes, minion, order, [name for name in changed if name in names], asked)
 
 
-def deploy(cluster, count):
+def deploy(cluster):
     pods = cluster.config["worker"]["files"]["kubelet.yaml"].get("maxPods", 110)
     cluster.declare(worker={"files": {"kubelet.yaml": {"maxPods": pods + 1}}})
     return Request(Workflow.DEPLOY, batch_size=1)
 
 
-def reboot(cluster, count):
+def reboot(cluster):
     return Request(Workflow.REBOOT, confirm=True, batch_size=1, reboot=RebootArguments(nodes=("w*",)))
 
 
-def measure(cluster, count, command):
-    request = command(cluster, count)
+def measure(cluster, command):
     with mock.patch.object(Nodes, "outlook", outlook_of_few):
-        cost, record = workers.run(cluster, request, {})
-    assert [wave["result"] for wave in record["waves"]] == ["passed"] * count and not cluster.violations
+        cost, record = workers.run(cluster, command(cluster), {})
+    assert [wave["result"] for wave in record["waves"]] == ["passed"] * len(cluster.config["workers"])
+    assert not cluster.violations
     return cost
+
+
+def compare(small, large, command, runs):
+    """Return the median cost for each cluster. The short rolls surround each long one, since the machine's speed varies."""
+    short, long = [measure(small, command) for _ in range(SHORT_ROLLS)], []
+    for _ in range(runs):
+        long.append(measure(large, command))
+        short += [measure(small, command) for _ in range(SHORT_ROLLS)]
+    return workers.median(short), workers.median(long)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--nodes", type=int, default=100, help="of the smaller cluster")
-    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--runs", type=int, default=3, help="of the larger cluster")
     options = parser.parse_args()
     print("| command | nodes | jobs | processor time | written |\n|---|---|---|---|---|")
-    ratios = []
+    counts, ratios = (options.nodes, 10 * options.nodes), []
     with tempfile.TemporaryDirectory() as directory:
-        counts = (options.nodes, 10 * options.nodes)
-        clusters = {count: workers.bootstrap(Path(directory, f"pki-{count}"), count) for count in counts}
+        clusters = [workers.bootstrap(Path(directory, f"pki-{count}"), count) for count in counts]
         for command in (deploy, reboot):
-            rounds = [{count: measure(clusters[count], count, command) for count in counts} for _ in range(options.runs)]
-            costs = {count: workers.median([own[count] for own in rounds]) for count in counts}
-            base = costs[options.nodes]
-            for count, cost in costs.items():
+            base, _ = costs = compare(*clusters, command, options.runs)
+            for count, cost in zip(counts, costs, strict=True):
                 ratios.append(cost.seconds / base.seconds)
                 written = f"{cost.written / (1 << 20):.0f} MiB ({cost.written / base.written:.1f}×)"
                 cells = f"{cost.jobs:,.0f} | {cost.seconds:.1f} s ({ratios[-1]:.1f}×) | {written}"

@@ -1,5 +1,7 @@
 """The packets of pods in the simulated cluster. They prove nothing about real ones."""
 
+import itertools
+
 from k8s_core.model.nodes import drain
 from k8s_core.model.nodes.node_health import LARGE_PACKETS, NAMES, POD_TRAFFIC, SERVICES
 
@@ -37,8 +39,12 @@ def of_test_pod(nodes, name, order):
 
 def of_running_pods(nodes, name):
     """Return the trips of the node's pod in the namespace ``shop`` to those on the next three nodes."""
-    names = [other for other in nodes.cluster.machines if nodes.kubelet(other).has_pods and nodes.reports(other)]
-    if name not in names:
+
+    def has_pod(minion):
+        return nodes.kubelet(minion).has_pods and nodes.reports(minion)
+
+    if not has_pod(name):
         return []
-    ring = [*names[names.index(name) + 1 :], *names[: names.index(name)]][:3]
-    return trips(nodes, name, "shop", [nodes.kubelet(other).name or other for other in ring])
+    names = [*nodes.cluster.machines]
+    ring = filter(has_pod, [*names[names.index(name) + 1 :], *names[: names.index(name)]])
+    return trips(nodes, name, "shop", [nodes.kubelet(other).name or other for other in itertools.islice(ring, 3)])

@@ -25,7 +25,9 @@ MAX_LINE_CHARS = 2000
 # Each save rewrites the whole record. A record with this many steps or events is therefore saved less often, so that each line of
 # the log causes about BYTES_PER_LINE of writing.
 MANY_STEPS, MANY_EVENTS, BYTES_PER_LINE = 200, 1000, 4096
-STALE_S = 60  # after this long, the next line always saves the record, so that `last` shows where a long run waits
+# After STALE_S, the next line saves the record in any case, so that `last` shows where a long run waits. A record that would
+# then cause more than BYTES_PER_S of writing waits longer.
+STALE_S, BYTES_PER_S = 60, 4096
 STOPPING = "the current step finishes, and no other step starts"
 
 
@@ -55,8 +57,7 @@ class Reporter(Observer):
         self._step, self._began, self._spoke = Step(""), 0.0, time.monotonic()
         self._doing: dict[str, str] = {}  # by minion: the component and step that it last reported
         self._waited = self._stopping = False
-        self._debt = 0  # the size of the last save, minus BYTES_PER_LINE for each line since
-        self._saved_at = time.monotonic()
+        self._size, self._saved_at, self._lines = 0, time.monotonic(), 0  # of the last save, and the lines since
         self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
         self.location = ""  # for the operator: where the record is, or why there is none
 
@@ -205,15 +206,16 @@ class Reporter(Observer):
             self._spoke = time.monotonic()
             self._printer.submit(self._show, text)
         self.append_to_log(f"{text}: {detail}" if detail else text)
-        self._debt -= BYTES_PER_LINE
+        self._lines += 1
         is_short = len(self.record["steps"]) < MANY_STEPS and len(self.record["progress"]) < MANY_EVENTS
-        if is_short or self._debt <= 0 or time.monotonic() - self._saved_at >= STALE_S:
+        is_stale = time.monotonic() - self._saved_at >= max(STALE_S, self._size / BYTES_PER_S)
+        if is_short or is_stale or self._lines * BYTES_PER_LINE >= self._size:
             self._save()
 
     def _save(self) -> None:
         try:
             if self._path:
-                self._debt, self._saved_at = store.save(self._path, self.record), time.monotonic()
+                self._size, self._saved_at, self._lines = store.save(self._path, self.record), time.monotonic(), 0
         except OSError as exc:
             self._cannot_record(os.path.dirname(str(self._path)), exc)
 

@@ -209,7 +209,7 @@ def test_long_record_is_saved_seldom_but_shows_a_wait(reporter, clock, tmp_path,
                 reporter.progress("controller-1", {"component": "etcd", "step": "gate"})
         assert 0 < save.call_count < 10
         save.reset_mock()
-        for _ in range(90):
+        for _ in range(280):  # a megabyte may be written every 256 s
             clock.now += 1
             reporter.waiting(["worker-1"], "boot", stopping=False)
         assert save.call_count == 1
