@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from k8s_core.master.nodes.manual import PrepareWorker, RenewWorkers, WithdrawWorker
-from k8s_core.master.pki import rotation, workers
+from k8s_core.master.pki import rotation, shares
 from k8s_core.model.runs.request import WorkerArguments
 from tests.support import calls
 
@@ -70,7 +70,7 @@ def test_a_share_has_all_that_a_kubelet_needs_for_root_alone(steps, config, made
 
 
 def test_a_worker_with_an_ipv6_address_gets_commands_that_a_shell_takes():
-    said = workers.guide({"directory": "/pki"}, "worker-1", "fd00::9")
+    said = shares.guide({"directory": "/pki"}, "worker-1", "fd00::9")
     assert "  scp /pki/hosts/worker-1/kubernetes_worker/* 'root@[fd00::9]:/etc/kubernetes/'\n" in said
     assert "  ssh root@fd00::9 install " in said
 

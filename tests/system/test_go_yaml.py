@@ -9,7 +9,7 @@ import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from k8s_core.master.pki import workers
+from k8s_core.master.pki import shares
 from k8s_core.model.formats import go_yaml
 from k8s_core.system.pki import kubeconfig
 
@@ -75,7 +75,7 @@ def is_same(ours, theirs):
 
 
 def test_names_survive_in_a_kubeconfig_and_in_the_files_of_a_worker(read, resolve):
-    files = workers.texts(resolve(node=None), "1e5", "10.8.0.201", "")
+    files = shares.texts(resolve(node=None), "1e5", "10.8.0.201", "")
     proxy = next(text for path, text in files.items() if path.endswith("/kube-proxy.yaml"))
     config = kubeconfig.render("https://10.8.0.101:6443", "08123", "y", "/ca.crt", "/y.crt", "/y.key", embed=False)
     proxy, config = (read("data:\n  " + text.replace("\n", "\n  ")) for text in (proxy, config))

@@ -14,7 +14,7 @@ import re
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.master.roll.drain import Drain
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers

@@ -9,10 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
-from k8s_core.master.roll import (
-    loop,
-)
-from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll import loop, stages
 from k8s_core.master.roll.action import Action
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.nodes.inventory import Node
@@ -25,7 +22,7 @@ class PluginUpdate(Action):
     """Replaces the CNI plugins of a node, and rolls them back if the node fails the gate."""
 
     name = "update of CNI plugins"
-    stages = roll_stages.CHANGE
+    stages = stages.CHANGE
     can_roll_back = True
     rollback_advice = "Install another version of the package on the nodes, and deploy again."
 
@@ -33,11 +30,11 @@ class PluginUpdate(Action):
         return False
 
     def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
-        message = f"{roll_stages.names(wave)} would get the CNI plugins of the updated package."
+        message = f"{stages.names(wave)} would get the CNI plugins of the updated package."
         yield Report(self.title(wave), Result(message, Outcome.PLANNED, _changes(wave)), about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Update the CNI plugins on {roll_stages.names(wave)}"
+        return f"Update the CNI plugins on {stages.names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         errors = jobs.tell(run, [member.node for member in wave], jobs.change_s(run), remote.node.update_plugins())

@@ -14,9 +14,8 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import endpoint, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
-from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import preflight, starting
-from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.pki import shares
+from k8s_core.master.roll import preflight, stages, starting
 from k8s_core.master.roll.action import Action, WaveStage
 from k8s_core.master.roll.state import Importance, Roll
 from k8s_core.model.config import node_schema
@@ -40,7 +39,7 @@ class CredentialUpdate(Action):
     servers: Mapping[str, str] = field(default_factory=dict)  # by node, the URL at which it has to register again
     displaced: Mapping[str, str] = field(default_factory=dict)  # by node, which pods the restart would end
     name = "change of credentials"
-    stages: ClassVar[Sequence[WaveStage]] = roll_stages.CHANGE
+    stages: ClassVar[Sequence[WaveStage]] = stages.CHANGE
 
     def troubles(self, run: Run, member: NodeProgress) -> Iterator[str]:
         if member.name in self.displaced:
@@ -56,7 +55,7 @@ class CredentialUpdate(Action):
         yield Report(self.title(wave), result, about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Update the credentials of {roll_stages.names(wave)}"
+        return f"Update the credentials of {stages.names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         pki, members = run.config["pki"], [member.node for member in wave]
@@ -91,7 +90,7 @@ class Reconnection(CredentialUpdate):
     """Gives new credentials to nodes that are cut off from the API."""
 
     name = "reconnection"
-    stages = (roll_stages.apply_change, roll_stages.keep_change, admit)
+    stages = (stages.apply_change, stages.keep_change, admit)
 
 
 class Due(NamedTuple):

@@ -9,8 +9,8 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import ignores, override, some
-from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.pki import shares
+from k8s_core.master.roll import stages
 from k8s_core.master.roll.action import Action
 from k8s_core.master.roll.state import Roll
 from k8s_core.master.state import node_notes
@@ -58,7 +58,7 @@ class Marking(Action):
     displaced: Mapping[str, str]  # by node, which pods it would lose
     previous: dict[str, Marks] = field(default_factory=dict)
     name = "change of labels and taints"
-    stages = roll_stages.CHANGE
+    stages = stages.CHANGE
     has_test_pod = False
     can_roll_back = can_revert = True
 
@@ -98,7 +98,7 @@ class Marking(Action):
         yield Report(self.title(wave), result, about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Set the labels and taints of {roll_stages.names(wave)}"
+        return f"Set the labels and taints of {stages.names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         self.previous |= {member.name: shares.marks(run.config["pki"], member.node.id) for member in wave}

@@ -3,9 +3,8 @@
 from collections.abc import Collection, Iterator
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.actions import cni, credentials, gaps, registration, removal, rollback, update
-from k8s_core.master.actions import work as node_work
-from k8s_core.master.actions.work import NodeWork
+from k8s_core.master.actions import cni, credentials, gaps, node_work, registration, removal, rollback, update
+from k8s_core.master.actions.node_work import NodeWork
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Bookkeeping, Phase, Run, Step, phase, refusal, warning
@@ -13,15 +12,8 @@ from k8s_core.master.nodes import aside, endpoint, inventory, pod_network, renew
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.nodes.wording import by_reason, override
-from k8s_core.master.pki import links
-from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import (
-    cordons,
-    debts,
-    loop,
-)
-from k8s_core.master.roll import preflight as roll_preflight
-from k8s_core.master.roll import recheck as rechecks
+from k8s_core.master.pki import links, shares
+from k8s_core.master.roll import cordons, debts, loop, preflight, recheck
 from k8s_core.master.roll.state import Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.checks import upgrade
@@ -69,8 +61,8 @@ def _declaration_error(run: Run) -> str:
     return ""
 
 
-@phase(roll_preflight.TITLE, when=lambda run: inventory.has_nodes(run.config))
-def preflight(run: Run) -> Iterator[Step]:
+@phase(preflight.TITLE, when=lambda run: inventory.has_nodes(run.config))
+def run_preflight(run: Run) -> Iterator[Step]:
     """
     Run the nodes' preflight before the control plane changes. The preflight runs again before the nodes change.
 
@@ -89,7 +81,7 @@ def preflight(run: Run) -> Iterator[Step]:
     work, ending = node_work.plan(run, is_early=True), "Nothing was changed, not even the control plane."
     if errors := [*work.errors, *removal.errors(run, _departure(run, plan.membership.leaving))]:
         way_out = "" if run.request.remove else " To deploy everything but the nodes: skip='*'."  # `remove` needs its nodes
-        yield roll_preflight.refuse(run, [*dict.fromkeys(errors)], ending + way_out)
+        yield preflight.refuse(run, [*dict.fromkeys(errors)], ending + way_out)
     elif not run.test:
         yield from validation.steps(run, [member.node for member in work.members], True, ending)
 
@@ -184,8 +176,8 @@ def recover(run: Run) -> Iterator[Step]:
     rollbacks = rollback.roll(member.node for member in work.updates.members)
     yield from credentials.reconnect(run, reconnections)
     if work.errors:
-        yield roll_preflight.refuse(run, work.errors)
-    aside.add_lacking(run, inventory.UPDATE, node_work.unreached(run, work) | roll_preflight.joined(work.troubles))
+        yield preflight.refuse(run, work.errors)
+    aside.add_lacking(run, inventory.UPDATE, node_work.unreached(run, work) | preflight.joined(work.troubles))
     yield from removal.remove(run, removal.roll(run, renamed))
     if rollbacks.members and not run.test:
         yield from loop.steps(run, rollbacks)
@@ -202,7 +194,7 @@ def prepare_machines(run: Run) -> Iterator[Step]:
     if run.nodes is not work.survey:  # only a new survey has the version of a runtime that was just installed
         work = run.keep(node_work.plan(run))
     if work.errors:
-        yield roll_preflight.refuse(run, work.errors)
+        yield preflight.refuse(run, work.errors)
 
 
 @phase(validation.TITLE)
@@ -276,13 +268,13 @@ def update_credentials(run: Run) -> Iterator[Step]:
 
 
 @phase("Check the nodes that earlier runs have left")
-def recheck(run: Run) -> Iterator[Step]:
+def check_again(run: Run) -> Iterator[Step]:
     """Admit the nodes that an update has mended, and close the trials of those that work again."""
     work = run.kept(NodeWork)
     yield from registration.admit(work.to_admit(is_changing=True))
     if any(node.trial and not node.minion for node in run.nodes):
         inventory.find_controllers(run)
-    yield from rechecks.briefly(run, run.nodes, but=cni.PluginUpdate.name)
+    yield from recheck.briefly(run, run.nodes, but=cni.PluginUpdate.name)
 
 
 remove = Phase(removal.TITLE, removal.steps)

@@ -12,8 +12,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, question, refusal, warning
 from k8s_core.master.nodes import aside, inventory
 from k8s_core.master.nodes.wording import some
-from k8s_core.master.roll import cordons, debts, gate, loop, polling, preflight
-from k8s_core.master.roll import progress as wave_progress
+from k8s_core.master.roll import announcing, cordons, debts, gate, loop, polling, preflight
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.types import Config
 from k8s_core.model.nodes import node_health, node_reports, trial
@@ -210,7 +209,7 @@ def _question(run: Run, progress: RebootProgress, plan: RebootPlan, reboots: Rol
     lines = [
         *_describe_resumption(progress, plan, members),
         *_describe(run, progress, members),
-        *wave_progress.describe(reboots.action.name, forecast),
+        *announcing.describe(reboots.action.name, forecast),
         *aside.lines(run),
     ]
     if not run.request.batch_size and (count := len(members.keys() - run.config["controllers"].keys())) > 2:
@@ -218,7 +217,7 @@ def _question(run: Run, progress: RebootProgress, plan: RebootPlan, reboots: Rol
         if (waves := len(loop.forecast(run, reboots, size)["waves"])) < len(forecast["waves"]):
             lines.append(f"With batch_size={size}, the workloads allow it in {waves} waves.")
     step = question("Confirm the reboot", "\n".join(lines))
-    fields = wave_progress.fields(run, reboots.action.name, forecast["waves"], forecast["blockers"])
+    fields = announcing.fields(run, reboots.action.name, forecast["waves"], forecast["blockers"])
     return replace(step, result=replace(step.result, fields=fields))
 
 

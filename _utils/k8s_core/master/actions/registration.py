@@ -9,7 +9,7 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import aside, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.master.roll import gate
 from k8s_core.master.roll.polling import POLL_S
 from k8s_core.model.config import node_schema

@@ -9,22 +9,11 @@ from k8s_core.master.engine.step import Report, Run, Step, warning
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import handback, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
-from k8s_core.master.pki import eviction
-from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import (
-    conditions,
-    cordons,
-    debts,
-    planning,
-    preflight,
-    progress,
-    recheck,
-    stopping,
-)
-from k8s_core.master.roll import stages as roll_stages
-from k8s_core.master.roll import wave as waves
+from k8s_core.master.pki import eviction, shares
+from k8s_core.master.roll import announcing, conditions, cordons, debts, planning, preflight, recheck, stages, stopping
 from k8s_core.master.roll.action import Action
 from k8s_core.master.roll.state import Errors, Importance, Roll
+from k8s_core.master.roll.wave import pass_stages
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR
@@ -143,7 +132,7 @@ def remove(run: Run, removals: Roll) -> Iterator[Step]:
     if members := removals.having(NodeState.WAITING):
         others = [node for node in run.nodes if node.cordon == "formula" and node.kind is not NodeKind.LEAVING]
         yield from recheck.briefly(run, others, but=Removal.name)  # the drained pods need the room
-        yield progress.announce(removals, _forecast(run, removals, members))
+        yield announcing.announce(removals, _forecast(run, removals, members))
     for member in members:
         yield from _remove(run, removals, member)
         yield from stopping.for_troubles(run, removals)
@@ -165,7 +154,7 @@ def _remove(run: Run, removals: Roll, member: NodeProgress) -> Iterator[Step]:
         later = [other.node for other in removals.having(NodeState.WAITING) if other is not member and other.node.api]
         if later and member.drain == "yes":  # the drained pods must not go to a node that is removed next
             yield cordons.Cordon(f"Cordon {some(node.name for node in later)}", later)
-        yield from waves.steps(run, removals, [member])
+        yield from pass_stages(run, removals, [member])
 
 
 def _forecast(run: Run, removals: Roll, members: Wave) -> Forecast:
@@ -197,7 +186,7 @@ class Removal(Action):
     successors: Mapping[str, str]  # the new minion IDs of renamed machines
     stranded: Mapping[str, str]  # by node, the error about its local volumes
     name = "removal"
-    stages = (roll_stages.drain, roll_stages.await_workloads, remove_node)
+    stages = (stages.drain, stages.await_workloads, remove_node)
     has_test_pod = False
 
     def errors(self, run: Run, member: NodeProgress) -> Iterator[str]:
@@ -214,7 +203,7 @@ class Removal(Action):
             yield Report(self.title([member]), result, about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Remove {roll_stages.names(wave)}"
+        return f"Remove {stages.names(wave)}"
 
 
 @dataclass(frozen=True)

@@ -2,15 +2,13 @@
 
 from collections.abc import Iterator
 
-from k8s_core.master.actions import credentials, update, work
+from k8s_core.master.actions import credentials, node_work, update
 from k8s_core.master.actions.update import KubeletUpdate
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, refusal, warning
 from k8s_core.master.nodes import changes
 from k8s_core.master.nodes.wording import by_reason, some
-from k8s_core.master.roll import (
-    preflight,
-)
+from k8s_core.master.roll import preflight
 from k8s_core.model.nodes.inventory import NodeKind
 from k8s_core.model.runs.request import command
 
@@ -38,12 +36,12 @@ def _missing(run: Run) -> KubeletUpdate:
 
 @phase("Install the missing kubelets")
 def install_missing(run: Run) -> Iterator[Step]:
-    run.stranded |= dict(preflight.screen(run, work.installation_roll(_missing(run))).all)
+    run.stranded |= dict(preflight.screen(run, node_work.installation_roll(_missing(run))).all)
     if members := [change.node for change in _missing(run).changes.values()]:
         if not run.test:
             yield update.IssueNodeFiles(members=members)
-        yield from work.prepare(run, members)
-        yield from work.install(run, work.installation_roll(_missing(run)))
+        yield from node_work.prepare(run, members)
+        yield from node_work.install(run, node_work.installation_roll(_missing(run)))
 
 
 @phase(BACK)

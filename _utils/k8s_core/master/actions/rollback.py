@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from k8s_core.master.actions import update
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import changes
-from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.roll import stages
 from k8s_core.master.roll.action import Action
 from k8s_core.master.roll.state import Importance, Roll
 from k8s_core.model.nodes.inventory import Node
@@ -19,14 +19,14 @@ class Rollback(Action):
 
     name = "rollback"
     # It has no gate. The update that follows has one.
-    stages = (roll_stages.drain, roll_stages.apply_change, roll_stages.keep_change, *roll_stages.RETURN_TO_SERVICE)
+    stages = (stages.drain, stages.apply_change, stages.keep_change, *stages.RETURN_TO_SERVICE)
     has_test_pod = False
 
     def without_drain(self, node: Node) -> str:
         return update.without_drain(node)
 
     def title(self, wave: Wave) -> str:
-        return f"Roll back the interrupted change of {roll_stages.names(wave)}"
+        return f"Roll back the interrupted change of {stages.names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         outcomes = update.conclude(run, {member.name: "its change was interrupted" for member in wave})

@@ -10,15 +10,11 @@ from k8s_core.master.controllers.certificates import PkiStep
 from k8s_core.master.controllers.steps import known_pins
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, inventory, jobs, pod_network, preflight
+from k8s_core.master.nodes import aside, inventory, jobs, pod_network, prerequisites
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
 from k8s_core.master.nodes.wording import by_reason, ignores, some
-from k8s_core.master.pki import material
-from k8s_core.master.pki import workers as shares
-from k8s_core.master.roll import (
-    gate,
-)
-from k8s_core.master.roll import stages as roll_stages
+from k8s_core.master.pki import material, shares
+from k8s_core.master.roll import gate, stages
 from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, WaveStage
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
@@ -71,7 +67,7 @@ class KubeletUpdate(Action):
     live_texts: Mapping[str, dict[str, str]] = field(default_factory=dict)  # in a test run, the public files of each node
     name = inventory.UPDATE
     can_roll_back = can_revert = True
-    stages: ClassVar[Sequence[WaveStage]] = (drain_if_filled, *roll_stages.CHANGE, admit)
+    stages: ClassVar[Sequence[WaveStage]] = (drain_if_filled, *stages.CHANGE, admit)
 
     def members(self) -> list[NodeProgress]:
         return [
@@ -87,7 +83,7 @@ class KubeletUpdate(Action):
 
     def troubles(self, run: Run, member: NodeProgress) -> Iterator[str]:
         if (target := member.node.target) and member.node.machine:
-            yield from preflight.troubles(
+            yield from prerequisites.troubles(
                 target, member.node.machine, self.servers is None or target.question["server"] in self.servers
             )
         yield from pod_network.troubles(member.node)
@@ -100,7 +96,7 @@ class KubeletUpdate(Action):
         # A restored Node looks as if it reported, until the controller manager has waited for its kubelet.
         is_stale = run.request.workflow is Workflow.RESTORE and node_health.LOGS in node.failures
         objects = {other.name: other.api for other in members if other.api and not is_stale}
-        yield from preflight.errors(target, machine, objects)
+        yield from prerequisites.errors(target, machine, objects)
         for row in target.downloads(machine["arch"]) if machine["downloads"] else ():
             if row["name"] in machine["downloads"] and (error := mirror.refusal(row)):
                 yield error
@@ -114,7 +110,7 @@ class KubeletUpdate(Action):
         yield Report(self.title(wave), Result("Would change.", Outcome.PLANNED, rows=rows), about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Update the kubelet on {roll_stages.names(wave)}"
+        return f"Update the kubelet on {stages.names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         members = [member.node for member in wave]
@@ -168,7 +164,7 @@ class Installation(KubeletUpdate):
     """Starts a kubelet for the first time. As a separate action, it is not blocked by the failed update of another node."""
 
     name = "installation"
-    stages = (roll_stages.apply_change, roll_stages.keep_change, admit)
+    stages = (stages.apply_change, stages.keep_change, admit)
 
     def errors(self, run: Run, member: NodeProgress) -> Iterator[str]:
         yield from super().errors(run, member)
@@ -176,7 +172,7 @@ class Installation(KubeletUpdate):
             yield error
 
     def title(self, wave: Wave) -> str:
-        return f"Start the kubelet on {roll_stages.names(wave)}"
+        return f"Start the kubelet on {stages.names(wave)}"
 
 
 def without_drain(node: Node) -> str:

@@ -10,7 +10,7 @@ from k8s_core.master.controllers import plan, survey
 from k8s_core.master.engine import basis, operations
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.pki import links, rotation, workers
+from k8s_core.master.pki import links, rotation, shares
 from k8s_core.master.report.record import part_of
 from k8s_core.master.state import cluster
 from k8s_core.master.state import pins as stored_pins
@@ -81,7 +81,7 @@ class Survey(Step):
         verdict = agreement(run)
         if verdict.passed:
             run.cluster.former = survey.former_controllers(run, state)
-            run.cluster.has_workers = bool(workers.unmanaged(config["pki"])) and not rotation.status(directory)
+            run.cluster.has_workers = bool(shares.unmanaged(config["pki"])) and not rotation.status(directory)
         return verdict
 
 

@@ -3,7 +3,7 @@
 import os
 
 from k8s_core.master.minions.declaration import Declaration
-from k8s_core.master.pki import workers
+from k8s_core.master.pki import shares
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.master.state import restoring
 from k8s_core.model.config import assumed
@@ -35,7 +35,7 @@ def of_pillar(request: Request, present: Declaration) -> PillarCopy:
 
 
 def _has_files(directory: str, minion: str) -> bool:
-    return os.path.isdir(os.path.join(directory, tree.HOSTS, minion, workers.KEY))
+    return os.path.isdir(os.path.join(directory, tree.HOSTS, minion, shares.KEY))
 
 
 def guessed(request: Request, present: Declaration) -> PillarCopy | None:

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 from k8s_core.errors import suppress
 from k8s_core.master.engine.step import Report, Run, Step
-from k8s_core.master.pki import workers
+from k8s_core.master.pki import shares
 from k8s_core.master.report import store, summary, terminal
 from k8s_core.master.report.record import Recorder, describe, word
 from k8s_core.model.config.node_schema import is_runtime_file
@@ -242,7 +242,7 @@ def _ending(result: Result) -> str:
 
 def master_certificates(root: str) -> dict[str, Any]:
     """Return when the CAs, the admin's certificates and the nodes' certificates expire, by directory below ``root``."""
-    node_directories = [os.path.relpath(path, root) for path in tree.host_files(root, workers.KEY)]
+    node_directories = [os.path.relpath(path, root) for path in tree.host_files(root, shares.KEY)]
     parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *node_directories)}
     for directory in node_directories:  # no renewal replaces the CA of a registry
         parts[directory] = {name: end for name, end in parts[directory].items() if not is_runtime_file(name)}

@@ -7,7 +7,7 @@ from k8s_core.errors import suppress
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import inventory
 from k8s_core.master.nodes.wording import some
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config

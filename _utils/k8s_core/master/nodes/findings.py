@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from k8s_core.master.engine.step import Run
-from k8s_core.master.nodes import preflight, reminders, unreached
+from k8s_core.master.nodes import prerequisites, reminders, unreached
 from k8s_core.master.nodes.inventory import outdated_credentials
 from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
@@ -86,7 +86,7 @@ def notes(inventory: Inventory) -> Iterator[str]:
     """Yield what the operator should know about the nodes, although it is no problem."""
     declared = [(node.name, node.target, node.machine) for node in inventory if node.target and node.machine]
     if names := [name for name, target, machine in declared if target.runtime_version(machine).startswith("1.")]:
-        yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {preflight.GUIDE}."
+        yield f"{some(names)}: containerd 1 is past its upstream support. To get release 2, see {prerequisites.GUIDE}."
     yield from by_reason(remarks(inventory))
 
 
@@ -94,7 +94,7 @@ def remarks(members: Iterable[Node]) -> Iterator[tuple[str, str]]:
     """Yield the preflight's warnings about these nodes, each with the name of its node."""
     for node in members:
         if node.target and node.machine:
-            yield from ((node.name, text) for text in preflight.warnings(node.target, node.machine))
+            yield from ((node.name, text) for text in prerequisites.warnings(node.target, node.machine))
 
 
 def of_checks(node: Node) -> dict[str, Finding]:

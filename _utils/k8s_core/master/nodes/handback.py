@@ -8,7 +8,7 @@ then removes the node from the pillar wants to keep the node as it is.
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.runs.result import Outcome, Result

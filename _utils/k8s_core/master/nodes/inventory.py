@@ -14,8 +14,7 @@ from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import jobs, references
 from k8s_core.master.nodes.wording import by_reason
-from k8s_core.master.pki import links
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import links, shares
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import pins, workers

@@ -9,7 +9,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.engine.step import Run, Step, phase, refusal
 from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import jobs
-from k8s_core.master.pki import material, workers
+from k8s_core.master.pki import material, shares
 from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.derive.workers import default_server
@@ -27,7 +27,7 @@ ONLY_THE_PAIR = {"kubernetes_worker_only": ["kubelet.crt", "kubelet.key"]}  # se
 
 def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[str]]:
     """Return the manual workers that use one of these CAs, in two lists: the minions of this master, and the others."""
-    names = workers.unmanaged(run.config["pki"]) if {*AUTHORITIES} & {*authorities} else []
+    names = shares.unmanaged(run.config["pki"]) if {*AUTHORITIES} & {*authorities} else []
     minions = minion_keys.known(run.transport.opts).get("minions", ()) if names else ()
     return [name for name in names if name in minions], [name for name in names if name not in minions]
 
@@ -52,7 +52,7 @@ class CheckName(WorkerStep):
             return Result("Passed.")
         addresses = ", ".join(entry["addresses"])
         text = f"{name} is the Node of {addresses}, whose kubelet still reports. Two kubelets would run its pods."
-        if name in workers.names(run.config["pki"]):  # its machine may have got another address
+        if name in shares.names(run.config["pki"]):  # its machine may have got another address
             return Result(SEE_WARNING, warnings=[f"{text} Unless that is the same machine, switch it off first."])
         raise FormulaError(f"{text} Drain that machine and switch it off, or choose another name.")
 
@@ -67,7 +67,7 @@ class PrepareWorker(WorkerStep):
         name, address, server = self.worker.name, self.worker.address, self.worker.server
         made = material.for_worker(run.config, name, address, server, dry_run=run.test)
         pillar_cache.forget(run.transport.opts, [name])
-        guide = "" if run.test else workers.guide(run.config["pki"], name, address)
+        guide = "" if run.test else shares.guide(run.config["pki"], name, address)
         if not made:
             message = f"The files of {name} are as declared."
             return Result(message, summary=guide or message)
@@ -84,8 +84,8 @@ class WithdrawWorker(WorkerStep):
     name: str
 
     def execute(self, run: Run) -> Result:
-        node = workers.node_name(run.config["pki"], self.name)
-        paths = workers.withdraw(run.config["pki"], self.name, dry_run=run.test)
+        node = shares.node_name(run.config["pki"], self.name)
+        paths = shares.withdraw(run.config["pki"], self.name, dry_run=run.test)
         if not run.test:
             node_notes.save(run.declaration.record_dir(run.request.cluster), node, node_notes.empty())
         if not paths:
@@ -107,7 +107,7 @@ class RenewWorkers(WorkerStep):
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]
         surveyed = {node.name for node in run.nodes if node.machine}
-        names = [name for name in workers.addresses(pki) if name not in surveyed]
+        names = [name for name in shares.addresses(pki) if name not in surveyed]
         outdated, silent = ask_kubelets(run, names)
         renewed = [name for name in affected(run, AUTHORITIES)[0] if name in outdated] if outdated else []
         if renewed and not run.test:
@@ -116,7 +116,7 @@ class RenewWorkers(WorkerStep):
         if left:
             warnings.append(
                 f"These workers still use an old certificate: {messages.some(left, 10)}. Once it expires, `kubectl logs` fails "
-                f"for their pods. To update them, run as root on this master:\n{workers.renewal_by_hand(pki, left)}"
+                f"for their pods. To update them, run as root on this master:\n{shares.renewal_by_hand(pki, left)}"
             )
         if silent:
             warnings.append(
@@ -141,13 +141,13 @@ def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]
     A controller connects to the kubelets, because only controllers are sure to reach them. A kubelet whose certificate is from
     another CA (``serverTLSBootstrap``) is in neither list.
     """
-    pki, addresses = run.config["pki"], workers.addresses(run.config["pki"])
-    places = {name: (addresses[name], _port(f"{workers.share(pki, name)}/kubelet.yaml")) for name in names}
+    pki, addresses = run.config["pki"], shares.addresses(run.config["pki"])
+    places = {name: (addresses[name], _port(f"{shares.share(pki, name)}/kubelet.yaml")) for name in names}
     call = remote.controller.kubelets(places)
     served = next((own for name in run.config["controllers"] for own in run.transport.ask([name], call).results.values()), {})
     silent, outdated = [name for name in names if not isinstance(served.get(name), dict)], []
     for name in (name for name in names if name not in silent):
-        path = f"{workers.share(pki, name)}/kubelet.crt"
+        path = f"{shares.share(pki, name)}/kubelet.crt"
         current = certificate_identity(issue.read_certificate(path))
         if served[name].get("issuer") == current["issuer"] and (served[name] != current or path in run.planned_paths):
             outdated.append(name)

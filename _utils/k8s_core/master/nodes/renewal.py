@@ -13,7 +13,7 @@ from k8s_core.master.engine.step import LateFailure, Run, Step, warning
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import FORBIDDEN, by_reason, some
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind

@@ -14,8 +14,7 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import minion_keys, remote
 from k8s_core.master.nodes import jobs, manual
 from k8s_core.master.nodes.wording import override, some
-from k8s_core.master.pki import foreign, rotation
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import foreign, rotation, shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.nodes.inventory import Node, NodeKind

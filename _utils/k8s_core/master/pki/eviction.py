@@ -5,7 +5,7 @@ import os
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 
-from k8s_core.master.pki import rotation, workers
+from k8s_core.master.pki import rotation, shares
 from k8s_core.model.config.derive import runtime
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.etcd import bootstrap
@@ -64,7 +64,7 @@ def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
     """
     copies, steps = _handed(pki, minion), rotation.signing(pki["directory"])
     known = {key for copy in copies for key in keys_in(copy)}  # compare by public key, as a worker's files have other names
-    is_worker = bool(copies) and all(copy.split("/")[-2] == workers.KEY for copy in copies)
+    is_worker = bool(copies) and all(copy.split("/")[-2] == shares.KEY for copy in copies)
     names = []
     for name in rotation.managed(pki):
         paths = rotation.paths_of(pki["directory"], name)
@@ -125,8 +125,8 @@ def by_hand(cfg: Config, minion: str, has_node: bool = True) -> list[str]:
             f"{', '.join(_in_use(cfg, keys))}: what etcd stores is encrypted with it, and the eviction stays unfinished until it "
             f"is replaced. {task} Then run `salt-run k8s_rollout.rotate_encryption`."
         )
-    if has_node and any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
-        name = next(iter(workers.former_names(pki, minion)), minion)
+    if has_node and any(path.split("/")[-2] == shares.KEY for path in _handed(pki, minion)):
+        name = next(iter(shares.former_names(pki, minion)), minion)
         items.append(
             f"tokens of its pods, and Secrets that they use. `kubectl delete node {shlex.quote(name)}` invalidates the tokens."
         )

@@ -20,7 +20,7 @@ from typing import Literal, NamedTuple
 from cryptography import x509
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.pki import archive, links, rotation, workers
+from k8s_core.master.pki import archive, links, rotation, shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import certificates
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
@@ -87,13 +87,13 @@ def make(
 
 
 def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run: bool = False) -> dict[str, FileChange]:
-    """Make the files that a worker needs to join (``workers.texts``), and return the changes. ``make`` renews them later."""
+    """Make the files that a worker needs to join (``shares.texts``), and return the changes. ``make`` renews them later."""
     try:
         server = server and arguments.https_url(server)
     except ValueError as exc:
         raise FormulaError(f"server: expected {exc}, found {server!r}.") from None
-    texts = workers.texts(cfg, worker, address, server)
-    if not os.path.exists(workers.authorities(cfg["pki"], worker)[0]["sources"][0]):
+    texts = shares.texts(cfg, worker, address, server)
+    if not os.path.exists(shares.authorities(cfg["pki"], worker)[0]["sources"][0]):
         raise FormulaError(f"There is no cluster yet for {worker} to join.\n  Next: salt-run k8s_rollout.deploy")
     return for_nodes(cfg["pki"], {worker: [address]}, texts, dry_run)
 
@@ -104,17 +104,17 @@ def for_nodes(
     """Write the host directories of the nodes in ``addresses``, and return the changes. ``texts`` maps paths to contents."""
 
     def steps(pki: Pki) -> Iterator[FileFix]:
-        yield from _directories(pki, {workers.share(pki, worker) for worker in addresses})
+        yield from _directories(pki, {shares.share(pki, worker) for worker in addresses})
         for path, text in texts.items():
             if not os.path.exists(path) or files.text(path) != text:
                 yield FileFix(path, "not as declared", functools.partial(files.write, path, text))
         for worker, node_addresses in addresses.items():
-            for path in sorted(glob.glob(f"{glob.escape(workers.share(pki, worker))}/*")):
+            for path in sorted(glob.glob(f"{glob.escape(shares.share(pki, worker))}/*")):
                 if path not in texts and node_schema.is_runtime_file(os.path.basename(path)):  # it may have a password
                     yield FileFix(path, "no longer declared", functools.partial(files.remove, path))
-            sans = [f"DNS:{workers.node_name(pki, worker)}", *(f"IP:{address}" for address in node_addresses)]
-            yield from _leaf(pki, workers.certificate(pki, worker, sans), False)
-            for delivery in workers.authorities(pki, worker):
+            sans = [f"DNS:{shares.node_name(pki, worker)}", *(f"IP:{address}" for address in node_addresses)]
+            yield from _leaf(pki, shares.certificate(pki, worker, sans), False)
+            for delivery in shares.authorities(pki, worker):
                 yield from _delivery(pki, delivery)
 
     return {step.path: FileChange(step.why, step.done) for step in steps(pki)} if dry_run else _take(pki, steps)
@@ -171,16 +171,16 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     _refuse_if_lost(pki, exists)
     deliveries = [row for row in pki["deliveries"] if row["name"] != bootstrap.FILE]
     check_sources(deliveries)  # before anything is written
-    worker_directories = {workers.share(pki, worker) for worker in workers.names(pki)}
+    worker_directories = {shares.share(pki, worker) for worker in shares.names(pki)}
     yield from _directories(pki, {os.path.dirname(row["target"]) for row in pki["deliveries"]} | worker_directories)
     for name in rotation.managed(pki):
         yield from _pair(pki, name)
     yield from _encryption(pki)
     for row in pki["certificates"]:
         yield from _leaf(pki, row, force)
-    for row in workers.certificates(pki, workers.names(pki)):
+    for row in shares.certificates(pki, shares.names(pki)):
         yield from _leaf(pki, row, force)
-        for delivery in workers.authorities(pki, str(row["minion"])):
+        for delivery in shares.authorities(pki, str(row["minion"])):
             yield from _delivery(pki, delivery)
     yield from _cluster(pki, mark)
     for delivery in deliveries:
@@ -398,7 +398,7 @@ def misplaced_keys(pki: Pki) -> list[str]:
     rows = [row for row in rows if uses.PRIVATE_KEY not in row["kinds"]]
     sources = {path for row in rows for path in row["sources"] if contents.has_private_key(files.stored_text(path))}
     targets = [row["target"] for row in rows]
-    targets += [f"{workers.share(pki, worker)}/{name}" for worker in workers.names(pki) for name in ("ca.crt", "client-ca.crt")]
+    targets += [f"{shares.share(pki, worker)}/{name}" for worker in shares.names(pki) for name in ("ca.crt", "client-ca.crt")]
     exposed = [path for path in targets if contents.has_private_key(files.text(path))]
     warnings = [f"{path} contains a private key, which is not handed out. Remove it from this file." for path in sorted(sources)]
     if exposed:

@@ -6,10 +6,10 @@ from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.roll import doubts, failures, gate, planning, stages, stopping, trials
-from k8s_core.master.roll.doubts import Doubt
+from k8s_core.master.roll import failures, gate, planning, stages, stopping, symptoms, trials
 from k8s_core.master.roll.stages import WaveStep
 from k8s_core.master.roll.state import Roll
+from k8s_core.master.roll.symptoms import Symptoms
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import decision, node_gate
 from k8s_core.model.nodes.drain import WorkloadKey
@@ -52,7 +52,7 @@ def inherit(run: Run, roll: Roll) -> None:
 
 def steps(run: Run, roll: Roll, outlook: Outlook) -> Generator[Step, None, bool]:
     """Yield the steps for the changed nodes that seem to have got worse, and return whether there were any."""
-    if not (found := _doubts(run, roll, outlook)):
+    if not (found := _symptoms(run, roll, outlook)):
         return False
     members = [member for member in roll.members if member.name in found]
     yield LookBack(TITLE, roll.action, members, found)
@@ -80,7 +80,7 @@ def watch(run: Run, roll: Roll, member: NodeProgress) -> Iterator[Step]:
     member.is_watched = False
 
 
-def _doubts(run: Run, roll: Roll, outlook: Outlook) -> dict[str, Doubt]:
+def _symptoms(run: Run, roll: Roll, outlook: Outlook) -> dict[str, Symptoms]:
     """
     Return what has got worse, by node.
 
@@ -94,7 +94,9 @@ def _doubts(run: Run, roll: Roll, outlook: Outlook) -> dict[str, Doubt]:
     asked = [member for member in changed if is_over or member.wave in ends]
     notable = {*outlook["nodes"], *outlook["failing"], *(member.name for member in asked)}
     members = {member.name: member for member in changed if member.name in notable}
-    return doubts.find(run, members, [member.node for member in asked], len(changed), outlook["failing"], roll.action.can_revert)
+    return symptoms.find(
+        run, members, [member.node for member in asked], len(changed), outlook["failing"], roll.action.can_revert
+    )
 
 
 @dataclass(frozen=True)
@@ -110,7 +112,7 @@ class Pause(Step):
 class LookBack(WaveStep):
     """Runs the gate again on nodes that seem to have got worse. Those that do not recover in the gate's time have failed."""
 
-    found: Mapping[str, Doubt]
+    found: Mapping[str, Symptoms]
     activity, changes_machines = "pass the gate", True
 
     def execute(self, run: Run) -> Result:
@@ -120,7 +122,7 @@ class LookBack(WaveStep):
             member.is_drained = False
             trials.begin(run, member)
         # A prompt rollback of a kubelet that is down keeps its Node from becoming NotReady.
-        is_urgent = self.action.can_revert and any(KUBELET in doubt.checks for doubt in self.found.values())
+        is_urgent = self.action.can_revert and any(KUBELET in own.checks for own in self.found.values())
         verdicts = gate.wait(run, self.wave, min(run.config["worker"]["ready_timeout_s"], URGENT_S if is_urgent else math.inf))
         for member in self.wave:
             self._judge(run, member, verdicts[member.name], delays[member.name])
@@ -129,22 +131,22 @@ class LookBack(WaveStep):
 
     def _narrow(self, member: NodeProgress) -> None:
         """Let the gate wait for the pods that are in doubt, and not for what comes and goes on any node."""
-        baseline, doubt = member.trial["baseline"], self.found[member.name]
-        baseline["checks"] = [check for check in baseline["checks"] if check != PRESSURE or check in doubt.checks]
+        baseline, found = member.trial["baseline"], self.found[member.name]
+        baseline["checks"] = [check for check in baseline["checks"] if check != PRESSURE or check in found.checks]
         baseline["pods"] = {key: pod for key, pod in baseline["pods"].items() if not pod["stays"]}
-        baseline["pods"] |= {pod["key"]: _as_working(pod) for pod in doubt.pods}
+        baseline["pods"] |= {pod["key"]: _as_working(pod) for pod in found.pods}
 
     def _judge(self, run: Run, member: NodeProgress, verdict: GateVerdict, delay_s: float) -> None:
-        doubt = self.found[member.name]
-        if doubt.exits and not verdict.losses:
-            times = {unit: "once" if count == 1 else f"{count} times" for unit, count in doubt.exits.items()}
+        found = self.found[member.name]
+        if found.exits and not verdict.losses:
+            times = {unit: "once" if count == 1 else f"{count} times" for unit, count in found.exits.items()}
             verdict = GateVerdict({KUBELET: " and ".join(f"{unit} has exited {text}" for unit, text in times.items())})
         if verdict.losses:
             rollback = RollbackState.DUE if self.action.can_revert else RollbackState.IMPOSSIBLE
             member.state = NodeState.ACTIVE
             stages.fail(run, member, Failure(verdict.error, Moment.LATE, rollback, verdict, delay_s=delay_s))
         else:
-            member.trial["excused"] += [pod["key"] for pod in doubt.pods]  # or a pod that flaps would delay every wave
+            member.trial["excused"] += [pod["key"] for pod in found.pods]  # or a pod that flaps would delay every wave
             trials.close(run, member, looks_back=True)
 
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 from k8s_core.master.engine.step import Phase, Report, Run, Step, refusal, warning
 from k8s_core.master.nodes.wording import ignores, some
 from k8s_core.master.roll import (
+    announcing,
     conditions,
     cordons,
     debts,
@@ -19,13 +20,12 @@ from k8s_core.master.roll import (
     planning,
     polling,
     preflight,
-    progress,
     recheck,
     stopping,
     trials,
 )
-from k8s_core.master.roll import wave as waves
 from k8s_core.master.roll.state import Roll
+from k8s_core.master.roll.wave import pass_stages
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import POD_TRAFFIC
 from k8s_core.model.nodes.outlook import Outlook
@@ -60,7 +60,7 @@ def _preview(run: Run, roll: Roll) -> Iterator[Step]:
     yield from recheck.steps(run, [node for node in preflight.suspects(run, roll) if node.name not in members], 0)
     if roll.having(NodeState.WAITING):
         plan = forecast(run, roll)
-        yield progress.announce(roll, plan)
+        yield announcing.announce(roll, plan)
         roll.set_aside(run, roll.members, planning.blocked(run, roll.action, plan))
         for names in plan["waves"]:
             yield from roll.action.preview(run, [members[name] for name in names])
@@ -95,7 +95,7 @@ def _waves(run: Run, roll: Roll) -> Iterator[Step]:
         if not candidates:
             break
         if wave := _choose(run, roll, candidates, outlook):
-            yield from waves.steps(run, roll, wave)
+            yield from pass_stages(run, roll, wave)
             _count_canary(run, roll, wave, outlook["forecast"])
             yield from lookback.watch(run, roll, wave[0])
             suspects += [member.node for member in wave]  # one that was set aside may have half of the change
@@ -144,7 +144,7 @@ def _plan(run: Run, roll: Roll, candidates: Wave) -> Generator[Step, None, Outlo
     if roll.planned is None and candidates:
         waiting = roll.having(NodeState.WAITING)
         outlook = planning.ask(run, planning.order_of(run, roll, waiting), changed, is_whole=True)
-        yield progress.announce(roll, outlook["forecast"])
+        yield announcing.announce(roll, outlook["forecast"])
         if len(candidates) == len(waiting):
             return outlook
     order = planning.order_of(run, roll, candidates)

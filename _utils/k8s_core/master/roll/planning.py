@@ -10,7 +10,7 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import accepts_loss, ignores
-from k8s_core.master.roll import progress
+from k8s_core.master.roll import announcing
 from k8s_core.master.roll.action import Action
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.derive import workers
@@ -128,8 +128,8 @@ def ask(run: Run, wanted: WaveOrder, changed: Collection[str] = (), is_whole: bo
 def blocked(run: Run, action: Action, forecast: Forecast) -> dict[str, str]:
     """Return why the nodes that are in no wave cannot be drained."""
     return {
-        name: progress.reason(run, blockers, action.without_drain(run.nodes[name]))
-        for name, blockers in progress.blocked(forecast).items()
+        name: announcing.reason(run, blockers, action.without_drain(run.nodes[name]))
+        for name, blockers in announcing.blocked(forecast).items()
     }
 
 

@@ -8,9 +8,9 @@ from collections.abc import Collection, Iterator
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import jobs
-from k8s_core.master.roll import planning, preflight, progress, stopping
-from k8s_core.master.roll import wave as waves
+from k8s_core.master.roll import announcing, planning, preflight, stopping
 from k8s_core.master.roll.state import Roll
+from k8s_core.master.roll.wave import pass_stages
 from k8s_core.model.nodes.progress import NodeState, Wave
 
 
@@ -18,13 +18,13 @@ def steps(run: Run, roll: Roll, has_canaries: bool = True) -> Iterator[Step]:
     """Yield the steps of the roll, of its preview, or its refusal."""
     yield from preflight.steps(run, roll)
     if planned := _plan(run, roll, has_canaries):
-        yield progress.record(roll, planned)
+        yield announcing.record(roll, planned)
     if run.test:
         for wave in planned:
             yield from roll.action.preview(run, wave)
     else:
         while planned := _plan(run, roll, has_canaries):
-            yield from waves.steps(run, roll, planned[0])
+            yield from pass_stages(run, roll, planned[0])
             yield from stopping.for_troubles(run, roll)
     yield from stopping.name_gaps(run, roll)
 

@@ -4,12 +4,12 @@ from collections.abc import Iterator
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import aside
-from k8s_core.master.roll import failures, progress, stages, stopping
+from k8s_core.master.roll import announcing, failures, stages, stopping
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.nodes.progress import NodeState, Wave
 
 
-def steps(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
+def pass_stages(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
     """
     Yield the steps of one wave. A node that has trouble or fails leaves it, and the others go on.
 
@@ -17,7 +17,7 @@ def steps(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
     """
     action = roll.action
     run.upcoming = [f"Finish the {action.name} of {stages.names(wave)}"]
-    with progress.of_wave(run, roll, [member.name for member in wave]):
+    with announcing.of_wave(run, roll, [member.name for member in wave]):
         for member in wave:
             member.begin(len(roll.waves))
         for stage in action.stages:

@@ -38,7 +38,7 @@ DEPLOY = (
     manifests.check,
     dns.check,
     controllers.issue_certificates,
-    nodes.preflight,
+    nodes.run_preflight,
     *PREPARE,
     IF_OUTDATED.then(
         controllers.rehearse,
@@ -68,7 +68,7 @@ DEPLOY = (
         dns.update_early,  # a failure is reported at the end, so neither DNS nor a node holds up the other
         nodes.update_kubelets,
         nodes.update_credentials,
-        nodes.recheck,
+        nodes.check_again,
         nodes.remove,
     ),
     recording.of_all,

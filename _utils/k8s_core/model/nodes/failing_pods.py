@@ -86,7 +86,7 @@ def is_widespread(owners: Sequence[str], total: int) -> bool:
 def suspicious(
     found: Mapping[str, FailingPods],
     witnesses: Mapping[str, Collection[str]],
-    excused: Mapping[str, Collection[str]],
+    failed_before: Mapping[str, Collection[str]],
     total: int,
     can_revert: bool,
 ) -> Iterator[tuple[str, FailingPod]]:
@@ -94,13 +94,13 @@ def suspicious(
     Yield each node and pod that speaks against the change. Of ``total`` changed nodes, ``witnesses`` has the former pods.
 
     One such pod is enough if a rollback can test the suspicion. Otherwise, pods count only together, as a single one may have any
-    fault of its own. The ``excused`` pods failed before the change.
+    fault of its own. The pods in ``failed_before`` did so without the change.
     """
     relevant = [
         (name, pod)
         for name in found
         for pod in found[name]["pods"]
-        if not (pod["fails_elsewhere"] or pod["key"] in excused[name])
+        if not (pod["fails_elsewhere"] or pod["key"] in failed_before[name])
     ]
     lost = collections.Counter(pod["owner"] for name, pod in relevant if pod["key"] in witnesses[name])
     stuck = collections.Counter(pod["owner"] for _, pod in relevant if pod["is_stuck"] and pod["works_elsewhere"])

@@ -12,7 +12,7 @@ from k8s_core.master.backup import keys
 from k8s_core.master.commands import fleet
 from k8s_core.master.engine import reporter
 from k8s_core.master.minions.declaration import Declaration
-from k8s_core.master.pki import archive, material, workers
+from k8s_core.master.pki import archive, material, shares
 from k8s_core.model.backups.backup import ArchivedFile
 from k8s_core.model.runs.request import Request, WorkerArguments, Workflow
 from k8s_core.model.runs.result import Outcome
@@ -74,7 +74,7 @@ def test_machine_moves_to_the_first_cluster_and_back(old, new):
         source.declare(workers={"w1": None})
         target.declare(workers={"w1": address("w1")})
         assert (source.run("deploy", remove=["w1"]).errors, target.run("deploy").errors) == ([], [])
-        assert [workers.managed(cluster.config["pki"]) for cluster in (source, target)] == [[], ["w1"]]
+        assert [shares.managed(cluster.config["pki"]) for cluster in (source, target)] == [[], ["w1"]]
         assert (old.directory / "hosts/w1").resolve() == target.directory / "hosts/w1"
 
 
@@ -104,10 +104,10 @@ def test_deploy_repairs_what_release_1_1_0_did(old, new):
     share = new.directory / "hosts/w1/kubernetes_worker"
     authority = (share / "ca.crt").read_text()
     shutil.copy(old.directory / "authorities/kubernetes-ca.crt", share / "ca.crt")
-    new.machines["w1"].kubelet.credentials = workers.credentials(new.config["pki"], "w1")
+    new.machines["w1"].kubelet.credentials = shares.credentials(new.config["pki"], "w1")
     shutil.rmtree(new.directory / "hosts/c2/kubernetes_controller_pki")
     assert (new.run("deploy").errors, (share / "ca.crt").read_text()) == ([], authority)
-    assert new.machines["w1"].kubelet.credentials == workers.credentials(new.config["pki"], "w1")
+    assert new.machines["w1"].kubelet.credentials == shares.credentials(new.config["pki"], "w1")
 
 
 def test_timer_spares_a_cluster_that_the_fleet_has_not_reached(old, monkeypatch):

@@ -7,7 +7,7 @@ import pytest
 from k8s_core.master.controllers import phases, plan
 from k8s_core.master.controllers.steps import Apply, Survey
 from k8s_core.master.nodes import endpoint, inventory
-from k8s_core.master.pki import workers
+from k8s_core.master.pki import shares
 from k8s_core.master.state import cluster
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.schema import ORDER
@@ -339,7 +339,7 @@ def test_controller_that_workers_need_is_not_removed(surveyed, new_run, tmp_path
         share = tmp_path / "pki/hosts/worker-1/kubernetes_worker"
         share.mkdir(parents=True, exist_ok=True)
         (share / "kubelet.crt").touch()
-        for path, text in workers.texts(new_run().config, "worker-1", "10.8.0.201", server).items():
+        for path, text in shares.texts(new_run().config, "worker-1", "10.8.0.201", server).items():
             Path(path).write_text(text)
 
     def refusal(**case):

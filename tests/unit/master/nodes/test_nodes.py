@@ -6,7 +6,7 @@ import pytest
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.backup.steps import RefreshBackupKeys
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import workers
 from k8s_core.model.formats import toml

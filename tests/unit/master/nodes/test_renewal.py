@@ -8,7 +8,7 @@ import pytest
 
 from k8s_core.master.nodes import manual
 from k8s_core.master.nodes.renewal import RenewNodes
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import trial

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.master.pki import workers as shares
+from k8s_core.master.pki import shares
 from k8s_core.master.roll.stages import ApplyChange
 from k8s_core.model.config import node_schema
 from k8s_core.model.runs.request import RebootArguments, WorkerArguments

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from k8s_core.master.pki import eviction, material, rotation, workers
+from k8s_core.master.pki import eviction, material, rotation, shares
 from k8s_core.model.keys import review
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
@@ -89,12 +89,12 @@ def test_a_worker_loses_both_cas_that_it_knows_and_gets_nothing_new(resolve, tmp
         assert eviction.had(cfg["pki"], "worker-1") == (True, ["kubernetes", "signer"])
         pods, _ = eviction.by_hand(cfg, "worker-1")
         assert "`kubectl delete node worker-1`" in pods
-        workers.withdraw(cfg["pki"], "worker-1")
+        shares.withdraw(cfg["pki"], "worker-1")
     rotation.exchange(cfg["pki"], ["kubernetes", "signer"])
     material.make(cfg["pki"])
     assert eviction.had(cfg["pki"], "worker-1") == (True, [])
     assert eviction.had(cfg["pki"], "worker-2") == (True, ["kubernetes", "signer"])
-    assert workers.names(cfg["pki"]) == ["worker-2"]
+    assert shares.names(cfg["pki"]) == ["worker-2"]
 
 
 def made(name, **more):

@@ -5,7 +5,7 @@ import shlex
 import pytest
 
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.pki import workers
+from k8s_core.master.pki import shares
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.formats import shell
 
@@ -21,9 +21,9 @@ def test_next_command_quotes_for_the_masters_shell_and_for_the_minions(name):
 @pytest.mark.parametrize("name", ODD)
 def test_instructions_for_a_worker_quote_its_name(tmp_path, name):
     pki = {"directory": str(tmp_path)}
-    guide = workers.guide(pki, name, "10.8.0.201")
+    guide = shares.guide(pki, name, "10.8.0.201")
     assert f"salt {shlex.quote(name)} state.apply" in guide
-    assert f"scp {shlex.quote(workers.share(pki, name))}/* " in guide
+    assert f"scp {shlex.quote(shares.share(pki, name))}/* " in guide
     assert f"salt-key -a {shlex.quote(name)}" in minion_keys.no_response(name, {"minions_pre": [name]})
 
 

@@ -11,10 +11,7 @@ from k8s_core.master.nodes import aside, changes, inventory, jobs, pinning, pod_
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
-from k8s_core.master.roll import (
-    preflight,
-    starting,
-)
+from k8s_core.master.roll import preflight, starting
 from k8s_core.master.roll.state import Errors, Importance, Roll
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind

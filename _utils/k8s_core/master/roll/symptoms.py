@@ -18,7 +18,7 @@ from k8s_core.model.util import grouping
 
 
 @dataclass
-class Doubt:
+class Symptoms:
     """Holds what seems to have got worse on a node."""
 
     checks: list[str] = field(default_factory=list)
@@ -33,7 +33,7 @@ def find(
     total: int,
     failing: Mapping[str, FailingPods],
     can_revert: bool,
-) -> dict[str, Doubt]:
+) -> dict[str, Symptoms]:
     """
     Return what has got worse, by node.
 
@@ -45,8 +45,8 @@ def find(
     if 2 * sum(PRESSURE in own for own in checks.values()) < total:  # some node of many is always short of memory
         checks = {name: [check for check in own if check != PRESSURE] for name, own in checks.items()}
     pods, exits = _failing_pods(members, total, failing, can_revert), _telling_exits(members, reports)
-    doubts = {name: Doubt(checks[name], pods.get(name, []), exits.get(name, {})) for name in members}
-    return {name: doubt for name, doubt in doubts.items() if doubt != Doubt()}
+    found = {name: Symptoms(checks[name], pods.get(name, []), exits.get(name, {})) for name in members}
+    return {name: symptoms for name, symptoms in found.items() if symptoms != Symptoms()}
 
 
 def _reports(run: Run, asked: Sequence[Node]) -> dict[str, Vitals]:
@@ -55,7 +55,7 @@ def _reports(run: Run, asked: Sequence[Node]) -> dict[str, Vitals]:
     reports = {name: report for name, report in reports.items() if report["boot_id"]}
     trips, errors = {name: report.get("traffic") or [] for name, report in reports.items()}, {}
     if any(trip["error"] for own in trips.values() for trip in own):
-        with suppress(FormulaError):  # this is only a doubt, which the gate's test pod settles
+        with suppress(FormulaError):  # this is only a suspicion, which the gate's test pod settles
             errors = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, remote.api.restricted()))
     return {name: report | {"checks": report["checks"] | errors.get(name, {})} for name, report in reports.items()}
 
