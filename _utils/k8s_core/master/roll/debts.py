@@ -29,6 +29,17 @@ def store(run: Run, wave: Wave, owed: Mapping[str, Mapping[str, Debt]]) -> None:
         merged = debts.merged(member.node.notes["debts"], owed[member.name])
         member.node.notes["debts"] = {key: debt for key, debt in merged.items() if key not in member.placeless}
         inventory.save(run, member.node)
+    present = functools.reduce(debts.merged, owed.values(), dict[str, Debt]())
+    for node in _cordoned(run, but=[member.node for member in wave]):
+        _forget_settled(run, node, present)
+
+
+def _forget_settled(run: Run, node: Node, present: Mapping[str, Debt]) -> None:
+    """Delete the debts of a node that the ``present`` numbers settle. No step waits for a node that stays cordoned."""
+    for key in present.keys() & node.notes["debts"].keys():
+        if present[key]["ready"] >= node.notes["debts"][key]["ready"]:
+            del node.notes["debts"][key]
+            inventory.save(run, node)
 
 
 def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
@@ -39,12 +50,18 @@ def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
     """
     are_debtors = all(node.notes["debts"] for node in members)
     own = {key for node in members for key in node.notes["debts"]}
-    return _steps(run, run.nodes, own | _owed_by_cordoned(run) if are_debtors else ())
+    return _steps(run, run.nodes, {*own, *of_nodes(_cordoned(run))} if are_debtors else ())
 
 
 def after_drain(run: Run, members: Collection[Node]) -> Iterator[polling.ClusterWait]:
-    """Yield the step that waits for the debts of these nodes, as far as they do not depend on another cordoned node."""
-    return _steps(run, members, _owed_by_cordoned(run, but=members))
+    """
+    Yield the step that waits for the debts of these nodes, as far as they do not depend on another cordoned node.
+
+    A debt that is lower than that node's was read when its pod was already missing, and so does not include it.
+    """
+    own = of_nodes(members)
+    others = [debt for node in _cordoned(run, but=members) for debt in node.notes["debts"].items()]
+    return _steps(run, members, {key for key, debt in others if key in own and debt["ready"] <= own[key]["ready"]})
 
 
 def remaining(run: Run) -> Iterator[Step]:
@@ -65,8 +82,8 @@ def of_nodes(members: Iterable[Node]) -> dict[str, Debt]:
     return functools.reduce(debts.merged, (node.notes["debts"] for node in members), dict[str, Debt]())
 
 
-def _owed_by_cordoned(run: Run, but: Collection[Node] = ()) -> set[str]:
-    return {key for node in run.nodes if node.is_in_drain and node not in but for key in node.notes["debts"]}
+def _cordoned(run: Run, but: Collection[Node] = ()) -> list[Node]:
+    return [node for node in run.nodes if node.notes["debts"] and node.is_in_drain and node not in but]
 
 
 def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iterator[polling.ClusterWait]:

@@ -16,6 +16,7 @@ from tests.support.simulated.simulated_nodes import Nodes
 from tests.support.simulated.simulated_workloads import (
     CRASHES,
     DAEMON_SET,
+    DATABASES,
     DEPLOYMENT,
     JOB,
     NO_VOLUMES,
@@ -31,9 +32,7 @@ WORKERS = ["w1", "w2", "w3"]
 EIGHT = [f"w{number}" for number in range(1, 9)]
 NEVER = math.inf
 CONDITION = {"api_version": "ceph.rook.io/v1", "resource": "cephclusters", "field": "status.ceph.health", "one_of": ["HEALTH_OK"]}
-OWNERS = pytest.mark.parametrize(
-    "owner", [STATEFUL_SET, OTHER_STATEFUL_SET, OPERATED, OPERATED_WITHOUT_SCALE], ids=lambda owner: owner.api_version
-)
+OWNERS = pytest.mark.parametrize("owner", DATABASES, ids=lambda owner: owner.api_version)
 
 
 @pytest.fixture(scope="module")
@@ -177,6 +176,17 @@ def test_sls_that_breaks_a_running_pod_before_its_drain_reaches_no_other_member(
     for _ in range(2):
         assert cluster.run("reboot", confirm=True, reboot=options).outcome is Outcome.FAILED
         assert ([name for name in WORKERS if cluster.machines[name].patches], db.ready) == (["w1"], 0)
+
+
+@pytest.mark.parametrize("has_local_volumes", [False, True])
+def test_node_that_stays_cordoned_turns_off_no_later_wait(large, has_local_volumes):
+    """The pod of w1 is either ready elsewhere, or waits for w1."""
+    db = large.add("db", STATEFUL_SET, EIGHT[:5], has_local_volumes=has_local_volumes)
+    large.machines["w1"].kubelet.is_fragile = True
+    assert (reboot(large, nodes=("w1",)).outcome, cordoned(large)) == (Outcome.FAILED, ["w1"])
+    large.wait(3600)
+    ready, db.start_s = db.ready, 100
+    assert (reboot(large, nodes=("w1", "w2"), skip=["w1"]).errors, large.machines["w2"].boots, db.ready) == ([], 1, ready)
 
 
 def test_override_of_the_gate_leaves_the_wait_for_workloads_on(cluster):
