@@ -3,7 +3,7 @@ The operator of ``operator_machine`` with nodes of each kind, an adoption, and a
 
 More promises hold here: a run that succeeds loses no working node, a bad change reaches at most one, late damage is rolled back,
 the status names each node that does not work, no wave takes more than the workloads can spare, and neither a broken node nor a
-failing pod keeps another node from getting a patch, a reboot or its certificate.
+failing pod keeps another node from getting a patch, a reboot or its certificate. The cluster's ``watcher`` judges each eviction.
 """
 
 import contextlib
@@ -22,15 +22,28 @@ from k8s_core.model.runs.request import RebootArguments, WorkerArguments
 from k8s_core.model.runs.result import Outcome
 from tests.support import objects
 from tests.support.simulated import operator_machine, simulated_dns, simulated_leftovers, simulated_manifests, simulated_traffic
-from tests.support.simulated.operator_machine import DAY_S, MONTH_S, Operator, next_commands, parse, tree
+from tests.support.simulated.operator_machine import COMMANDS, DAY_S, MONTH_S, Operator, next_commands, parse, tree
 from tests.support.simulated.simulated_nodes import HARMS, LATE_HARMS, SUBTLE_HARMS
+from tests.support.simulated.simulated_workloads import (
+    DAEMON_SET,
+    DATABASES,
+    DEPLOYMENT,
+    JOB,
+    NO_VOLUMES,
+    STATEFUL_SET,
+    VIRTUAL_MACHINE,
+)
 from tests.support.simulated.simulation import Cluster, Interruption, Machine, address
 
 DECLARED, MINION, BY_HAND, FOREIGN = ["w1", "w2", "w3"], "w4", "w5", "w6"
 MORE, DATABASE = ["w7", "w8"], ["w3", "w7"]  # the workers that make room for waves, and those with a member of a StatefulSet
 FINISH_STEPS = ["ApproveLeftovers", "RemovePredecessors", "Apply"]
 POOLED = {"address": address("w2"), "node_name": "second", "pool": "gpu"}
-ROLL_STEPS = ["RecordBaseline", "Drain", "ApplyChange", "Uncordon", "AwaitWorkloads", "Admit", "RemoveNode", "RenewNodes"]
+MEMBERS = ["w1", "w3", "w7"]  # the workers with the local volumes of a database
+WAVE_STEPS = ["RecordBaseline", "Drain", "ApplyChange", "CheckNode", "KeepChange", "Uncordon", "AwaitWorkloads"]
+ROLL_STEPS = [*WAVE_STEPS, "RollBack", "CheckRollback", "RecordFailure", "Admit", "RemoveNode", "RenewNodes"]
+JOBS = ["k8s_api.evict", "k8s_api.begin_drain", "k8s_api.shortfalls", "k8s_api.uncordon", "k8s_node.update", "k8s_node.reboot"]
+ROLLS = ["reboot the workers", "drain in a deploy", "restart in a deploy", "remove a worker"]
 FAULTS = {  # of a machine, each as the fields of its kubelet
     "crash": {"is_crashing": True, "is_fragile": True},
     "idle proxy": {"damage": "idle-proxy"},
@@ -56,8 +69,10 @@ CONDITION = {"api_version": "longhorn.io/v1beta2", "resource": "volumes", "field
 KINDS = st.sampled_from(["stop", "kill", "crash", "silence"])
 INTERRUPTIONS = st.none() | st.builds(Interruption, KINDS, st.sampled_from(ROLL_STEPS), st.just("w1"))
 # The name of a step only ever meets the first wave. Hypothesis prefers the first values, so the middle of a roll comes first.
-MOMENTS = st.sampled_from([*range(24, 45), *range(12, 24)]) | st.sampled_from(["Reboot", "MarkDone", "LookBack", *ROLL_STEPS[:5]])
+NAMED_MOMENTS = st.sampled_from(["Reboot", "MarkDone", "LookBack", "CheckDaemonSets", "AwaitConditions", *WAVE_STEPS, *JOBS])
+MOMENTS = st.sampled_from([*range(24, 70), *range(12, 24), *range(12)]) | NAMED_MOMENTS
 IN_ANY_WAVE = st.builds(Interruption, KINDS, MOMENTS, st.sampled_from(["w1", "w3", "w8"]))
+ANY_COMMAND = st.sampled_from(ROLLS) | st.sampled_from(["deploy", "rotate the signer", "abandon the reboot", *COMMANDS])
 SIZES = st.sampled_from([2, "100%", 0])
 WORKERS = RebootArguments(("w*",), timeout_s=0)
 MAX_COMMANDS = 4  # that an operator may need to get past one broken node
@@ -129,7 +144,7 @@ class NodeOperator(Operator):
         if run.set_aside and run.request.workflow in ("deploy", "reboot") and not run.request.is_preview:
             assert trace.outcome is not Outcome.OK, "a run has set a node aside, and succeeds"
         for step in (step for step in trace.steps if isinstance(step, Drain)):
-            pods = [pod for task in step.batch if not task.was_down for pod in cluster.machines[task.node.id].kubelet.pods]
+            pods = [pod for member in step.wave if not member.was_down for pod in cluster.machines[member.node.id].kubelet.pods]
             members = [pod for pod in pods if pod["metadata"]["labels"]["app"] == "db"]
             assert len(members) < 2, "a wave takes two members of a StatefulSet"
 
@@ -151,6 +166,7 @@ class NodeOperator(Operator):
             cluster.declare(workers={name: address(name) for name in MORE})
             for name, pod in zip(DATABASE, objects.replicas("db", DATABASE, kind="StatefulSet"), strict=True):
                 cluster.machines[name].kubelet.pods = [pod]
+            cluster.add("api", DEPLOYMENT, ["w1", "w2", "w3"], stop_s=0, start_s=2)
         return self._settle()
 
     def _workers(self):
@@ -511,6 +527,122 @@ class NodeOperator(Operator):
         counts = {name: cluster.machines[name].boots - boots[name] for name in names}
         assert {*counts.values()} == {1}, f"not each machine was rebooted once: {counts}"
         self._recover()
+
+    @contextlib.contextmanager
+    def _with_workloads(self, owner, **fields):
+        """Add a database and workloads of the other kinds. Once the printed commands are followed, all have to be whole."""
+        cluster = self.cluster
+        added = [
+            cluster.add("ledger", owner, MEMBERS, has_local_volumes=True, **fields),
+            cluster.add("front", DEPLOYMENT, ["w1", "w1", "w3", "w3"]),
+            cluster.add("cache", STATEFUL_SET, ["w2", "w2", "w8"], min_available=2),
+            cluster.add("server", STATEFUL_SET, ["w8"], has_local_volumes=True),
+            cluster.add("agents", DAEMON_SET, self._workers(), needs="server"),
+            cluster.add("guest", VIRTUAL_MACHINE, ["w7"], create_s=20),
+            cluster.add("report", JOB, ["w1", "w2"]),
+        ]
+        yield added[0]
+        self._recover()
+        cluster.wait(600)
+        assert all(workload.ready == workload.replicas for workload in added), "a workload stays short"
+        for workload in added:
+            del cluster.workloads.by_name[workload.name]
+
+    def _any(self, command, interruption, size):
+        """Run one of ANY_COMMAND. Only those that disturb workers can be interrupted."""
+        if command == "reboot the workers":
+            self.run("reboot", interruption, reboot=WORKERS, batch_size=size, confirm=True)
+        elif command == "remove a worker":
+            self._remove_and_add_again("w2", interruption)
+        elif command in ("deploy", "drain in a deploy", "restart in a deploy"):
+            if command != "deploy":
+                self._declare_patch(drains=command == "drain in a deploy")
+            self.run("deploy", interruption, batch_size=size)
+        elif command == "rotate the signer":
+            self.run("rotate_ca", interruption, authority=["signer"])
+        elif command == "abandon the reboot":
+            self.run("abandon", operation="reboot", confirm=True)
+        else:
+            self._command(command)
+        self._wake()
+
+    def _remove_and_add_again(self, name, interruption):
+        entry = self.cluster.pillar["workers"][name]
+        self.cluster.declare(workers={name: None})
+        self.run("deploy", interruption, remove=[name])
+        self.cluster.declare(workers={name: entry})
+
+    @rule(
+        owner=st.sampled_from(DATABASES),
+        start_s=st.sampled_from([60, 10]),
+        create_s=st.sampled_from([90, 0]),
+        first=st.tuples(st.sampled_from(ROLLS), IN_ANY_WAVE),
+        later=st.lists(st.tuples(ANY_COMMAND, st.none() | IN_ANY_WAVE), min_size=1, max_size=2),
+        size=SIZES,
+        pause_s=st.sampled_from([0, 0, DAY_S]),
+    )
+    def any_command_follows_an_interrupted_roll(self, owner, start_s, create_s, first, later, size, pause_s):
+        if not self._settle_with_waves():
+            return
+        with self._with_workloads(owner, start_s=start_s, create_s=create_s) as database:
+            for command, interruption in (first, *later):
+                self._any(command, interruption, size)
+                self.time_passes(pause_s)
+        assert database.lowest >= 2, "a database has lost its majority"
+
+    @rule(
+        owner=st.sampled_from(DATABASES),
+        needs_primary=st.booleans(),
+        interruption=st.none() | IN_ANY_WAVE,
+        later=st.lists(st.sampled_from(ROLLS), max_size=2),
+        pause_s=st.sampled_from([DAY_S, 0]),
+    )
+    def patch_breaks_a_volume(self, owner, needs_primary, interruption, later, pause_s):
+        """The node passes its gate, but its member of the database no longer starts."""
+        if not self._settle_with_waves():
+            return
+        cluster, options = self.cluster, RebootArguments(("w*",), sls=(f"site.boot.{NO_VOLUMES}",), timeout_s=0)
+        with self._with_workloads(owner, fails_with=NO_VOLUMES, needs_primary=needs_primary):
+            for own in (interruption, None):
+                assert self.run("reboot", own, reboot=options, confirm=True).outcome is not Outcome.OK, "a loss is a success"
+                self._wake()
+                self.time_passes(pause_s)
+            self.run("abandon", operation="reboot", confirm=True)
+            for command in later:
+                self._any(command, None, 0)
+            broken = [name for name in MEMBERS if cluster.machines[name].kubelet.damage]
+            assert len(broken) == 1, f"a patch has broken the members on {broken}"
+            for kubelet in self._kubelets().values():
+                kubelet.damage = kubelet.latent = ""
+
+    @rule(
+        hosts=st.sampled_from([["w1"], ["w2"], ["w1", "w3"]]),
+        after_s=st.sampled_from([150, 250, 80]),
+        lasting_s=st.sampled_from([180, 240, 140, 60, 3600]),
+        interruption=st.none() | IN_ANY_WAVE,
+    )
+    def tenant_fails_for_a_while(self, hosts, after_s, lasting_s, interruption):
+        """That may pause a roll, and cost a rollback of the tenant's own nodes."""
+        if not self._settle_with_waves():
+            return
+        cluster, word = self.cluster, self._declare_patch(drains=False)
+        tenant = cluster.add("tenant", STATEFUL_SET, hosts, start_s=0, fails_from=cluster.now() + after_s)
+        tenant.failing, cluster.update_s = dict.fromkeys(tenant.slots, tenant.fails_from + lasting_s), 40
+        before = self._restarts()
+        for own in (interruption, None):
+            self.run("deploy", own)
+            self._wake()
+            reached = {name for name, _ in self._restarts().items() - before.items()} - {*hosts}
+            undone = [name for name in reached if not cluster.machines[name].kubelet.has(word)]
+            assert own or not undone, f"a tenant's trouble has rolled {undone} back"
+            assert all(self._restarts()[name][0] <= before[name][0] + 1 + 2 * bool(interruption) for name in reached), (
+                "a tenant's trouble has restarted other nodes"
+            )
+        cluster.update_s = 0
+        self.time_passes(after_s + lasting_s)
+        self._recover()
+        assert all(own.has(word) for own in self._kubelets().values()), "a tenant's trouble has held up a patch"
+        del cluster.workloads.by_name["tenant"]
 
     @rule(is_renamed=st.booleans(), pause_s=st.sampled_from([0, MONTH_S]))
     def mistype_a_label(self, is_renamed, pause_s):

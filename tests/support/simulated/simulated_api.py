@@ -15,7 +15,7 @@ from k8s_core.model.nodes import node_reports
 from k8s_core.model.util import clock
 from k8s_core.system import observations
 from tests.support import objects
-from tests.support.simulated.simulated_workloads import DAEMON_SET, DEPLOYMENT, LONG_S
+from tests.support.simulated.simulated_workloads import DAEMON_SET, DEPLOYMENT, LONG_S, OWNERS
 
 PATH = re.compile(r"/(?:api/(v1)|apis/([^/]+(?:/[^/]+)?))(?:/namespaces/([^/]+))?(?:/([^/]+))?(?:/([^/]+))?(?:/([^/]+))?")
 REVISION = "r1"  # of each Deployment
@@ -171,15 +171,11 @@ class Api:
         if (version, resource) == ("apps/v1", "replicasets"):
             return [_owner_object(own, f"{own.name}-{REVISION}") for own in workloads if own.owner == DEPLOYMENT]
         assert version != "v1", f"the simulation has no {resource}"
-        return [_owner_object(own, own.name) for own in self._of_version(version) if _plural(own.owner) == resource]
-
-    def _of_version(self, version):
-        return [workload for workload in self.cluster.workloads if workload.owner.api_version == version]
+        owned = [own for own in workloads if (own.owner.api_version, _plural(own.owner)) == (version, resource)]
+        return [_owner_object(own, own.name) for own in owned]
 
     def _discovery(self, version):
-        owners = {workload.owner for workload in self._of_version(version)}
-        if DEPLOYMENT in owners:
-            owners.add(DEPLOYMENT._replace(kind="ReplicaSet"))
+        owners = [owner for owner in OWNERS if owner.api_version == version]
         if not owners:
             raise Refusal(404, "the server could not find the requested resource")
         resources = [{"name": _plural(owner), "kind": owner.kind, "namespaced": True} for owner in owners]

@@ -282,7 +282,7 @@ class Nodes:
 
     def _really(self, function, *arguments):
         """Call a function of ``machine.cluster`` for the added workloads."""
-        if not self.cluster.workloads:
+        if not self.cluster.workloads.serial:  # there never was one
             return {}
         with simulated_api.Api(self).installed():
             return function(None, *arguments)
@@ -609,7 +609,7 @@ class Nodes:
         short = {key: debt["ready"] for key, debt in owed.items() if key == WORKLOAD and ready < debt["ready"]}
         facts = {"ready": ready, "hosts": {"elsewhere": ready}, "is_waiting": True, "cause": cause}
         own = {key: facts | {"needed": needed} for key, needed in short.items()}
-        return own | self._really(evictions.shortfalls, {key: debt for key, debt in owed.items() if self._is_added(key)})
+        return own | self._really(evictions.shortfalls, {key: debt for key, debt in owed.items() if key != WORKLOAD})
 
     def evict(self, _, names, forced, uids, unpaced, owed=None, placeless=()):
         cluster, wave = self.cluster, names

@@ -31,6 +31,8 @@ OPERATED = Owner("postgresql.cnpg.io/v1", "Cluster")
 OPERATED_WITHOUT_SCALE = Owner("core.strimzi.io/v1beta2", "StrimziPodSet", has_scale=False)
 VIRTUAL_MACHINE = Owner("kubevirt.io/v1", "VirtualMachineInstance", has_scale=False, restart_policy="Never")
 JOB = Owner("batch/v1", "Job", has_scale=False, restart_policy="Never")
+DATABASES = (STATEFUL_SET, OTHER_STATEFUL_SET, OPERATED, OPERATED_WITHOUT_SCALE)
+OWNERS = (*DATABASES, DEPLOYMENT, DEPLOYMENT._replace(kind="ReplicaSet"), DAEMON_SET, VIRTUAL_MACHINE, JOB)
 
 
 @dataclass(eq=False)
@@ -69,6 +71,7 @@ class Workload:
     needs: str = ""  # a pod starts only while the workload of this name has a ready one
     needs_primary: bool = False  # the other pods are ready only while the first is
     failing: dict = field(default_factory=dict)  # by slot, until when a pod fails by itself
+    fails_from: float = 0  # and from when
     generation: int = 1
     pods: list = field(default_factory=list)
     due: dict = field(default_factory=dict)  # by slot, when its owner creates the pod
@@ -153,7 +156,7 @@ class Workloads:
 
     def _moments(self):
         for workload in self:
-            yield from (*workload.due.values(), *workload.failing.values())
+            yield from (*workload.due.values(), *workload.failing.values(), workload.fails_from)
             for pod in workload.pods:
                 yield from (pod.ready_at, pod.ends_at, pod.lost_at and pod.lost_at + TOLERATION_S)
 
@@ -216,7 +219,7 @@ class Workloads:
             return "ContainerCreating"
         if harm and (kubelet.damage == harm or kubelet.has(harm)):
             return "ContainerCreating" if harm == NO_VOLUMES else "CrashLoopBackOff"
-        if self.time < workload.failing.get(pod.slot, 0):
+        if workload.fails_from <= self.time < workload.failing.get(pod.slot, 0):
             return "CrashLoopBackOff"
         if workload.needs and not pod.has_started and not self.by_name[workload.needs].ready:
             return "ProbeFails"

@@ -338,7 +338,7 @@ class Cluster:
         run = Run(request, config, declaration, self, lambda: trace.is_due("stop"), trace.said.append, basis=chosen)
         self.running_config = lambda: run.config
         trace.runs.append(run)
-        self.watcher.command = request.workflow.value
+        self.watcher.begin(self, request.workflow.value, request.skip)
         with run.cleanup:
             outcome = loop.perform(WORKFLOWS[request.workflow].phases, run, trace)
         if outcome is Outcome.OK and not request.is_preview:

@@ -26,6 +26,13 @@ class Watcher:
         self.losses = {}  # by the name of the workload
         self.command = ""  # of the present run
 
+    def begin(self, cluster, command, skipped):
+        """Note a run. An operator who leaves a node out goes on without the pods that were taken from it."""
+        self.command = command
+        for name, loss in [*self.losses.items()]:
+            if any(fnmatch.filter(_names(cluster, node), pattern) for node in loss.nodes for pattern in skipped):
+                del self.losses[name]
+
     def look(self, workloads):
         """Forget the losses that are made good."""
         for name, loss in [*self.losses.items()]:
@@ -61,8 +68,12 @@ class Watcher:
                 cluster.violations.append(f"{self.command} has succeeded, and leaves {name} with {ready} of {loss.ready} pods")
 
 
+def _names(cluster, node):
+    return {node, cluster.machines[node].kubelet.name or node}
+
+
 def _is_waived(cluster, node, check):
-    names, ignored = {node, cluster.machines[node].kubelet.name or node}, cluster.in_force["rollout"]["ignore"]
+    names, ignored = _names(cluster, node), cluster.in_force["rollout"]["ignore"]
     if check == "drain" and check in ignored:
         return True
     return any(fnmatch.fnmatch(f"{check}:{name}", entry) for name in names for entry in ignored)
