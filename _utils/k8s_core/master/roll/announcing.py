@@ -136,9 +136,9 @@ def of_wave(run: Run, roll: Roll, names: list[str]) -> Iterator[None]:
 
 def _waves_left(roll: Roll, size: int) -> int:
     """Return how many of the announced waves it takes for the waiting nodes, with the present wave of this size."""
-    planned = {name for wave in roll.planned or () for name in wave}
-    later = sum(member.name in planned for member in roll.having(NodeState.WAITING)) - size
-    sizes = itertools.accumulate(len(wave) for wave in reversed(roll.planned or ()))
+    waves, waiting = roll.planned or [], {member.name for member in roll.having(NodeState.WAITING)}
+    later = len(waiting.intersection(itertools.chain.from_iterable(waves))) - size
+    sizes = itertools.accumulate(map(len, reversed(waves)))
     return 1 + bisect.bisect_left([0, *sizes], later)
 
 

@@ -163,7 +163,7 @@ def _choose(run: Run, roll: Roll, candidates: Wave, outlook: Outlook) -> Wave:
     ]
     for member in postponed:
         member.rank += LATE
-    if len(candidates) < len(_waiting(roll)) and all(members[name] in postponed for name in names) and postponed:
+    if postponed and all(members[name] in postponed for name in names) and len(candidates) < len(_waiting(roll)):
         return []
     if not names:
         roll.set_aside(run, candidates, planning.blocked(run, roll.action, plan))

@@ -66,7 +66,7 @@ def arrange(run: Run, roll: Roll) -> None:
 
 
 def upcoming(run: Run, roll: Roll) -> list[NodeProgress]:
-    """Return the waiting nodes from which the next wave is chosen. They are few, so that a wave costs the same in any cluster."""
+    """Return the waiting nodes from which the next wave is chosen. They are few, so that the job is small in any cluster."""
     waiting = sorted(roll.having(NodeState.WAITING), key=lambda member: member.rank)
     if not waiting or waiting[0].rank >= LATE:
         return waiting
