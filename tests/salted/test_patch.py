@@ -136,6 +136,7 @@ def test_correction_shows(site, files, edits, pillar):
     [
         pytest.param(PLAIN, {"patches/more.sls": "# Why\nMore: test.nop"}, {"unused": 2}, id="comment and unused pillar"),
         pytest.param(TEMPLATE, {"other.sls": ""}, {"kubernetes_controller": {}}, id="other file and the formula's pillar"),
+        pytest.param(TEMPLATE, {}, {"kubernetes_worker": {"kubelet.crt": "renewed"}}, id="a node's certificate"),
         pytest.param(RANDOM, {"other.sls": ""}, {}, id="random"),
     ],
 )

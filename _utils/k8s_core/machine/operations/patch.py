@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from k8s_core.errors import FormulaError
+from k8s_core.model.config.node_schema import SHARE
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes.patch import Fingerprint
 from k8s_core.model.util.job import Job
@@ -74,7 +75,7 @@ def fingerprint(job: Job, sls: Sequence[str], known: Sequence[str]) -> Fingerpri
 
 def _operators_pillar(job: Job) -> dict[str, Any]:
     """Return the pillar without the formula's keys, which change with each new node and certificate."""
-    return {key: value for key, value in salt_minion.present_pillar(job).items() if not str(key).startswith(PILLAR)}
+    return {key: value for key, value in salt_minion.present_pillar(job).items() if not str(key).startswith((PILLAR, SHARE))}
 
 
 @contextlib.contextmanager
