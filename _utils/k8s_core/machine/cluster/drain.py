@@ -14,7 +14,7 @@ from k8s_core.machine.cluster.nodes import CONFLICT, TRIES
 from k8s_core.machine.cluster.wishes import Owners
 from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import debts, displacement, drain, floor, node_reports
-from k8s_core.model.nodes.debts import Debt, DrainStart, Shortfall
+from k8s_core.model.nodes.debts import Debt, DrainStart, Shortfall, Wish
 from k8s_core.model.nodes.drain import Counts, Hold, RemainingPod, WorkloadKey
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.system import observations, waiting
@@ -39,7 +39,8 @@ def debts_of(api: Instance, names: Collection[str]) -> dict[str, dict[str, Debt]
     """Return by node what its drain would owe to the workloads on it."""
     with Client(api, TRIES) as client:
         workloads = _LiveWorkloads(client, Owners(client))
-        return {name: workloads.debts_for(nodes.pods_on(client, name)) for name in names}
+        owed = {name: filter(debts.is_owed, nodes.pods_on(client, name)) for name in names}
+        return {name: {drain.replica_of(pod): workloads.debt_for(pod) for pod in owed[name]} for name in names}
 
 
 def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
@@ -50,7 +51,7 @@ def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
         workloads = _LiveWorkloads(client, owners)
         for key in owed:
             debt, pods = workloads.remaining(key, owed[key]), workloads.pods(key)
-            if sum(map(debts.serves, pods)) >= debt["ready"]:
+            if workloads.ready(key) >= debt["ready"]:
                 continue  # which spares the requests for its owner
             if lack := debts.shortfall(debt, owners.wish(WorkloadKey.parse(key).namespace, debt["owners"]), pods):
                 result[key] = lack
@@ -71,8 +72,8 @@ def evict(
 
     A pod without an owner is evicted only from a node in ``forced``. On any other, no pod is touched while it is there. Later
     calls name the ``uids`` of the pods that were left: one that tolerates the cordon is replaced on the same node, and must not
-    be evicted again and again. The floor holds on all nodes but the ``unpaced``. ``owed`` has the debts of this drain.
-    The operator has accepted that the replacements of the workloads in ``placeless`` find no node.
+    be evicted again and again. The floor holds on all nodes but the ``unpaced``. ``owed`` has the stored debts of this
+    drain. The operator has accepted that the replacements of the workloads in ``placeless`` find no node.
     """
     if uids is None:
         nodes.cordon(api, names)
@@ -81,12 +82,12 @@ def evict(
         for _ in waiting.attempts(ROUND_S, POLL_S):
             pods = [pod for name in names for pod in nodes.pods_on(client, name) if drain.must_leave(pod)]
             wanted = {pod["metadata"]["uid"] for pod in pods} if wanted is None else wanted
-            floors = _Floors(client, owners, owed or {}, unpaced, placeless)
+            floors = _Floors(client, owners, owed, unpaced, placeless)
             left = _evict_round(api, [pod for pod in pods if pod["metadata"]["uid"] in wanted], forced, floors)
             names = [*dict.fromkeys(pod["spec"]["nodeName"] for pod, _ in left)]
             if all(hold.cause in ("unmanaged", "untouched") for _, hold in left):
                 break
-        floors = _Floors(client, owners, owed or {}, unpaced, placeless)  # the last round has changed the counts
+        floors = _Floors(client, owners, owed, unpaced, placeless)  # the last round has changed the counts
         return drain.by_node((pod, floors.explained(pod, hold)) for pod, hold in left)
 
 
@@ -95,7 +96,7 @@ def _evict_round(api: Instance, pods: Sequence[Object], forced: Collection[str],
     occupied = {pod["spec"]["nodeName"] for pod in pods if _is_unmanaged(pod)} - {*forced}
     holds, due = dict[str, Hold](), dict[str, Object]()
     # A StatefulSet recreates no member while a lower one is not ready, so the highest goes first.
-    for pod in sorted(pods, key=lambda pod: (len(pod["metadata"]["name"]), pod["metadata"]["name"]), reverse=True):
+    for pod in sorted(pods, key=floor.ordinal, reverse=True):
         uid = pod["metadata"]["uid"]
         if pod["spec"]["nodeName"] in occupied:
             holds[uid] = _hold_beside_unmanaged(pod)
@@ -123,7 +124,9 @@ class _LiveWorkloads:
     def __init__(self, client: Client, owners: Owners) -> None:
         self._client, self._owners = client, owners
         self._listed: dict[str, list[Object]] = {}  # by namespace
-        self._pods: dict[str, list[Object]] = collections.defaultdict(list)  # by workload
+        self._pods: dict[str, list[Object]] = collections.defaultdict(list)  # by workload, as are the rest
+        self._ready, self._completed = collections.Counter[str](), collections.Counter[str]()
+        self._debts: dict[str, Debt] = {}
 
     def in_namespace(self, namespace: str) -> list[Object]:
         """Return all pods of a namespace."""
@@ -132,38 +135,47 @@ class _LiveWorkloads:
             for pod in self._listed[namespace]:
                 # The debts of release 1.3 name a ReplicaSet, not its Deployment.
                 for key in {drain.replica_of(pod), drain.workload_of(pod)}:
-                    self._pods[key].append(pod)
+                    self._ready[key] += debts.serves(pod)
+                    self._completed[key] += debts.has_completed(pod)
+                    if not drain.has_ended(pod):
+                        self._pods[key].append(pod)
         return self._listed[namespace]
 
     def pods(self, key: str) -> list[Object]:
         """Return the pods of a workload that have not ended."""
-        return [pod for pod in self._all(key) if not drain.has_ended(pod)]
+        self._read(key)
+        return self._pods[key]
+
+    def ready(self, key: str) -> int:
+        self._read(key)
+        return self._ready[key]
 
     def remaining(self, key: str, debt: Debt) -> Debt:
-        return debts.remaining(debt, self._completed(key))
+        self._read(key)
+        return debts.remaining(debt, self._completed[key])
 
-    def debts_for(self, pods: Sequence[Object]) -> dict[str, Debt]:
-        """Return what the eviction of these pods would owe."""
-        result = {}
-        for key, pod in {drain.replica_of(pod): pod for pod in pods if debts.is_owed(pod)}.items():
-            chain = self._owners.chain(pod)
+    def debt_for(self, pod: Object) -> Debt:
+        """Return what the eviction of a pod would owe."""
+        if (key := drain.replica_of(pod)) not in self._debts:
+            pods, chain = self.pods(key), self._owners.chain(pod)
             wish = self._owners.wish(pod["metadata"]["namespace"], chain)
-            result[key] = debts.new(self.pods(key), self._completed(key), wish, chain)
-        return result
+            self._debts[key] = debts.new(pods, self._completed[key], wish, chain)
+        return self._debts[key]
 
-    def _completed(self, key: str) -> int:
-        return sum(map(debts.has_completed, self._all(key)))
-
-    def _all(self, key: str) -> list[Object]:
+    def _read(self, key: str) -> None:
         self.in_namespace(WorkloadKey.parse(key).namespace)
-        return self._pods[key]
 
 
 class _Floors:
-    """Decides from the pods of one moment which evictions the workloads can spare."""
+    """Decides from the pods of one moment which evictions the workloads can spare. No pod costs a pass over its workload."""
 
     def __init__(
-        self, client: Client, owners: Owners, owed: Mapping[str, Debt], unpaced: Collection[str], placeless: Collection[str]
+        self,
+        client: Client,
+        owners: Owners,
+        owed: Mapping[str, Debt] | None,
+        unpaced: Collection[str],
+        placeless: Collection[str],
     ) -> None:
         self._client, self._owners = client, owners
         self._owed, self._unpaced, self._placeless = owed, unpaced, placeless
@@ -171,21 +183,24 @@ class _Floors:
         self._counts: dict[str, Counts] = {}
         self._selectors: dict[str, list[Object]] = {}
         self._volumes: dict[str, list[Object]] = {}
+        self._has_budget = functools.cache(self._is_covered)
+        self._exhausted: set[tuple[str, str]] = set()  # workload and node
+        self._culprits: dict[tuple[str, str], tuple[str, bool]] = {}  # by workload and node
 
     def take(self, pod: Object) -> bool:
         """Tell whether a pod may go now, and count it as gone if so. The API enforces budgets."""
         key, node = drain.replica_of(pod), pod["spec"]["nodeName"]
         if not debts.is_owed(pod):
             return True
-        if self._has_outgrown_debt(pod):
+        is_paced = node not in self._unpaced
+        if self._has_outgrown_debt(pod) or (is_paced and self._would_not_return(pod)):
             return False
         if self._has_budget(key):
             return True
-        counts, waits = self._count(pod), functools.partial(self._cannot_come, node)
-        if node not in self._unpaced:
-            here = floor.with_waiting(counts, self._workloads.pods(key), self._debt(key), self._now, waits)
-            if not drain.spare(here):
-                return False
+        if is_paced and ((key, node) in self._exhausted or not self._can_spare(pod)):
+            self._exhausted.add((key, node))
+            return False
+        counts = self._count(pod)
         self._counts[key] = counts._replace(ready=counts.ready - 1)
         return True
 
@@ -193,6 +208,12 @@ class _Floors:
         """Return a hold with the pod that is its cause, if the floor or a budget holds a pod because another is not ready."""
         if hold.cause not in ("paced", "budget") or not debts.is_owed(pod):
             return hold
+        if (place := (drain.replica_of(pod), pod["spec"]["nodeName"])) not in self._culprits:
+            self._culprits[place] = self._culprit(pod)
+        return Hold(hold.cause, hold.reason, *self._culprits[place])
+
+    def _culprit(self, pod: Object) -> tuple[str, bool]:
+        """Name the pod for which this one waits, and tell whether their workload depends on its pods on this node."""
         key = drain.replica_of(pod)
         counts, siblings = self._count(pod), self._workloads.pods(key)
         if counts.ready < counts.wanted:
@@ -201,34 +222,54 @@ class _Floors:
             siblings = self._in_budget_of(pod)
             counts = Counts(is_stateful=True, wanted=len(siblings), ready=sum(map(debts.serves, siblings)))
             if counts.ready == counts.wanted:
-                return hold
+                return "", False
             culprit = f"In the same budget, {debts.cause(siblings)}"
         here = sum(1 for own in siblings if debts.serves(own) and own["spec"]["nodeName"] == pod["spec"]["nodeName"])
-        return hold._replace(culprit=culprit, is_vital=not drain.survives(counts, here))
+        return culprit, not drain.survives(counts, here)
 
     def _has_outgrown_debt(self, pod: Object) -> bool:
         """
         Tell whether a workload has gained ready pods since its debt was read. The master has to store the new number first.
 
-        Otherwise a sibling that has recovered meanwhile would settle the debt in place of the evicted pod.
+        Otherwise a sibling that has recovered meanwhile would settle the debt in place of the evicted pod, or nothing be owed.
         """
         key = drain.replica_of(pod)
-        if key not in self._owed or sum(map(debts.serves, self._workloads.pods(key))) <= self._owed[key]["ready"]:
+        if self._owed is None or key in self._placeless:
             return False
-        return self._workloads.debts_for([pod])[key]["ready"] > self._owed[key]["ready"]
+        stored = self._owed[key]["ready"] if key in self._owed else 0
+        return self._workloads.ready(key) > stored and self._workloads.debt_for(pod)["ready"] > stored
+
+    def _would_not_return(self, pod: Object) -> bool:
+        """Tell whether a StatefulSet would leave this member missing, because it waits for a lower one that is down."""
+        key = drain.replica_of(pod)
+        if WorkloadKey.parse(key).kind != "StatefulSet":
+            return False
+        lower = (own for own in self._workloads.pods(key) if floor.ordinal(own) < floor.ordinal(pod))
+        return any(floor.is_down(own, self._now) for own in lower) and self._wish(pod).is_ordered
+
+    def _can_spare(self, pod: Object) -> bool:
+        key, node, counts = drain.replica_of(pod), pod["spec"]["nodeName"], self._count(pod)
+        if drain.spare(counts):
+            return True
+        pods = self._workloads.pods(key)
+        # The operator or the webhook that a replacement needs is drained, too, and has nowhere else to run.
+        missing = counts.wanted - len(pods) if counts.wanted > len(pods) and floor.is_only_node(node, pod, self._nodes) else 0
+        waiting = missing + sum(self._cannot_come(node, own) for own in floor.unplaced(counts, pods, self._now))
+        return bool(drain.spare(floor.with_waiting(counts, self._debt(key), waiting)))
 
     def _debt(self, key: str) -> Debt | None:
-        return self._workloads.remaining(key, self._owed[key]) if key in self._owed else None
+        return self._workloads.remaining(key, self._owed[key]) if self._owed and key in self._owed else None
+
+    def _wish(self, pod: Object) -> Wish:
+        debt = self._debt(drain.replica_of(pod))
+        return self._owners.wish(pod["metadata"]["namespace"], debt["owners"] if debt else self._owners.chain(pod))
 
     def _count(self, pod: Object) -> Counts:
-        key = drain.replica_of(pod)
-        if key not in self._counts:
-            debt = self._debt(key)
-            wish = self._owners.wish(pod["metadata"]["namespace"], debt["owners"] if debt else self._owners.chain(pod))
-            self._counts[key] = floor.count(key, self._workloads.pods(key), wish, debt, self._now)
+        if (key := drain.replica_of(pod)) not in self._counts:
+            self._counts[key] = floor.count(key, self._workloads.pods(key), self._wish(pod), self._debt(key), self._now)
         return self._counts[key]
 
-    def _has_budget(self, key: str) -> bool:
+    def _is_covered(self, key: str) -> bool:
         """Tell whether budgets cover all the ready pods of a workload."""
         return all(self._budgets_of(pod) for pod in self._workloads.pods(key) if debts.serves(pod))
 
@@ -245,7 +286,7 @@ class _Floors:
             self._selectors[namespace] = [own["spec"]["selector"] for own in budgets if own["spec"].get("selector") is not None]
         return [selector for selector in self._selectors[namespace] if _selects(selector, pod)]
 
-    def _cannot_come(self, name: str, pod: Object) -> bool:
+    def _cannot_come(self, name: str, pod: drain.Pod) -> bool:
         """Tell whether the drain of this node would wait in vain for a pod that has no node."""
         if drain.replica_of(pod) in self._placeless:
             return True

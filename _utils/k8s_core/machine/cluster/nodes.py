@@ -65,7 +65,7 @@ def unreleased(api: Instance, names: Collection[str]) -> dict[str, list[str]]:
     return {name: own for name, own in volumes.items() if own}
 
 
-def volumes_of(client: Client, pod: Object) -> Iterator[Object]:
+def volumes_of(client: Client, pod: drain.Pod) -> Iterator[Object]:
     """Yield the volumes of a pod, and the specifications of the PersistentVolumes behind its claims."""
     claims = f"/api/v1/namespaces/{pod['metadata']['namespace']}/persistentvolumeclaims"
     for volume in pod["spec"].get("volumes") or ():

@@ -36,12 +36,21 @@ class Owners:
         """Return how many pods the first of a chain of owners wants. That is unknown if an owner cannot be read."""
         with suppress(ApiError):
             for owner in chain:
-                path, has_scale = self._locate(namespace, owner)
-                if (document := self._client.find(path)) and not drain.is_leaving(document):
+                if (document := self._find(namespace, owner)) and not drain.is_leaving(document):
+                    path, has_scale = self._locate(namespace, owner)
                     wish = debts.wish_of(document, self._client.call(f"{path}/scale") if has_scale else None)
                     return wish if owner is chain[0] else debts.wish_after_deletion(chain[0]["name"], document, wish)
             return Wish(0, is_exact=True) if chain else Wish()
         return Wish()
+
+    def _find(self, namespace: str, owner: Owner) -> Object | None:
+        """Return an owner; None if it is gone, also with its whole kind. An API server that is starting responds with 503."""
+        try:
+            return self._client.call(self._locate(namespace, owner)[0])
+        except ApiError as exc:
+            if exc.status != 404:
+                raise
+            return None
 
     def _locate(self, namespace: str, owner: Owner) -> tuple[str, bool]:
         """Return the path of an owner, and whether it has the subresource ``scale``. Raises ApiError."""

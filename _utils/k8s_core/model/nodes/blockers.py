@@ -59,6 +59,7 @@ class Disruption:
     pods: Mapping[PodInfo, PodForecast] = field(default_factory=dict)  # those that their workloads will replace
     blockers: list[Blocker] = field(default_factory=list)
     is_slow: bool = False  # the drain has to wait for something that may pass
+    goes_alone: bool = False  # the floor can tell that a replacement waits for this node only if no other is cordoned
 
     def having(self, fate: Fate) -> list[PodInfo]:
         return [pod for pod, forecast in self.pods.items() if forecast.fate is fate]
@@ -87,7 +88,9 @@ def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str], marks
     found = [blocker for blocker in found if blocker["blocks"]] or found  # nobody feels a drain that is blocked
     distinct = {(blocker["kind"], blocker["subject"]): blocker for blocker in found}
     is_refused = any(budget.is_never or budget.is_exhausted for pod in movable for budget in _refusing(pod))
-    return Disruption(taken, forecasts, [*distinct.values()], is_slow=bool(unmanaged or overdrawn) or is_refused)
+    is_slow = bool(unmanaged or overdrawn) or is_refused
+    goes_alone = any(own.is_guess and pod.workload and taken[pod.workload] > pod.workload.usual for pod, own in forecasts.items())
+    return Disruption(taken, forecasts, [*distinct.values()], is_slow, goes_alone)
 
 
 def _forecasts(

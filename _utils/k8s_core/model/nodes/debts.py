@@ -32,6 +32,7 @@ class Wish(NamedTuple):
     pods: int | None = None  # None if that is not known
     is_exact: bool = False  # False for a guess, such as a bare ``spec.replicas``, which may count shards or groups of pods
     refused_since: float | None = None  # since when it cannot create pods, for example because of a quota
+    is_ordered: bool = False  # it creates no pod while one with a lower number is not ready
 
 
 class Debt(TypedDict):
@@ -135,10 +136,11 @@ def cause(pods: Sequence[Pod]) -> str:
 
 def wish_of(owner: Object, scale: Object | None) -> Wish:
     """Return the wish of an owner that exists. ``scale`` is its subresource of that name, if it has one."""
+    spec = _section(owner, "spec")
     if scale is not None:
         pods = scale.get("spec", {}).get("replicas", 0)  # the API omits a 0
-        return Wish(pods, is_exact=True, refused_since=_refused_since(owner))
-    spec = _section(owner, "spec")
+        is_ordered = spec.get("podManagementPolicy") == "OrderedReady"
+        return Wish(pods, is_exact=True, refused_since=_refused_since(owner), is_ordered=is_ordered)
     if isinstance(spec.get("replicas"), int):
         return Wish(spec["replicas"])
     is_halted = spec.get("runStrategy") == "Halted" or spec.get("running") is False  # a VirtualMachine of KubeVirt

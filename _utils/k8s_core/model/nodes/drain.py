@@ -38,7 +38,7 @@ class Hold(NamedTuple):
 UNMANAGED = Hold("unmanaged", "No controller would recreate it")
 UNFINISHED = Hold("unfinished", "It has no owner, and has not ended yet")
 UNTOUCHED = Hold("untouched", "It stays while a pod without an owner is there")
-PACED = Hold("paced", "Its workload has no budget, and cannot spare it now")
+PACED = Hold("paced", "Its workload cannot spare it now")
 
 
 class RemainingPod(TypedDict):
@@ -146,10 +146,6 @@ def may_end(pod: Pod) -> bool:
 
 def is_leaving(document: Mapping[str, Any]) -> bool:
     return bool(document["metadata"].get("deletionTimestamp"))
-
-
-def is_unschedulable(pod: Pod) -> bool:
-    return any(entry.get("reason") == "Unschedulable" for entry in pod.get("status", {}).get("conditions") or ())
 
 
 def name_of(pod: Pod) -> str:

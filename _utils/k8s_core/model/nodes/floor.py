@@ -1,6 +1,6 @@
 """This module counts the live pods of a workload, so that a drain can tell before each eviction whether it can spare one."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from k8s_core.model.nodes import debts, displacement, drain, node_gate
@@ -32,16 +32,33 @@ def count(key: str, pods: Sequence[Pod], wish: Wish, debt: Debt | None, now: flo
     return Counts(is_stateful, wanted, ready, down=max(min(down, wanted - max(ready, owed)), 0))
 
 
-def with_waiting(counts: Counts, pods: Sequence[Pod], debt: Debt | None, now: float, waits: Callable[[Pod], bool]) -> Counts:
+def unplaced(counts: Counts, pods: Sequence[Pod], now: float) -> list[Pod]:
     """
-    Return the counts with the replacements that have to wait for the node that is being drained, which ``waits`` tells.
+    Return the replacements for which the scheduler finds no node. One that preempts other pods has found one.
 
     The pods that count as down are the oldest that fail, and are no replacements.
     """
     failing = sorted((pod for pod in pods if is_down(pod, now)), key=lambda pod: pod["metadata"].get("creationTimestamp", ""))
-    unplaced = [pod for pod in pods if drain.is_unschedulable(pod) and pod not in failing[: counts.down]]
+    down = {pod["metadata"]["uid"] for pod in failing[: counts.down]}
+    return [pod for pod in pods if _is_unschedulable(pod) and pod["metadata"]["uid"] not in down]
+
+
+def _is_unschedulable(pod: Pod) -> bool:
+    return node_gate.condition(pod, "PodScheduled").get("reason") == "Unschedulable" and not pod["status"].get(
+        "nominatedNodeName"
+    )
+
+
+def with_waiting(counts: Counts, debt: Debt | None, waiting: int) -> Counts:
+    """Return the counts with the replacements that wait for the drained node, as far as they replace pods that were ready."""
     lost = (min(debt["ready"], counts.wanted) if debt else counts.wanted - counts.down) - counts.ready
-    return counts._replace(waiting=min(sum(map(waits, unplaced)), lost)) if lost > 0 else counts
+    return counts._replace(waiting=max(min(waiting, lost), 0))
+
+
+def is_only_node(name: str, pod: Pod, nodes: Mapping[str, NodeObject]) -> bool:
+    """Tell whether the taints of all other nodes keep a pod off, as in a cluster with one worker."""
+    constraint = displacement.Constraint({}, (), pod["spec"].get("tolerations", ()))
+    return not any(displacement.admits(other, nodes[other], constraint) for other in nodes if other != name)
 
 
 def waits_only_for(name: str, pod: Pod, volumes: Sequence[Mapping[str, Any]], nodes: Mapping[str, NodeObject]) -> bool:
@@ -49,6 +66,11 @@ def waits_only_for(name: str, pod: Pod, volumes: Sequence[Mapping[str, Any]], no
     cordoned = [other for other, node in nodes.items() if other == name or node["cordon"] == "formula"]
     constraint = displacement.constraint_of(pod["spec"], volumes)
     return [other for other in cordoned if displacement.admits(other, nodes[other], constraint)] == [name]
+
+
+def ordinal(pod: Pod) -> tuple[int, str]:
+    """Return the key that sorts the members of a StatefulSet by their numbers."""
+    return len(pod["metadata"]["name"]), pod["metadata"]["name"]
 
 
 def is_down(pod: Pod, now: float) -> bool:

@@ -207,6 +207,8 @@ class _Wave:
         """Add a node if the workloads allow it. One node may have more pods than they can spare, as its drain is paced."""
         if disruption := self._disruptions.get(candidate["name"]):
             taken = self._taken
+            if disruption.goes_alone and self.members:
+                return False
             if any(
                 group in taken and taken[group] + count > blockers.allowed(group, self._is_now)
                 for group, count in disruption.taken.items()
@@ -216,6 +218,8 @@ class _Wave:
                 self._misfits += 1
                 return False
             taken.update(disruption.taken)
+            if disruption.goes_alone:
+                self._misfits = MAX_MISFITS
         self.members.append(candidate)
         self._pools[candidate["pool"]] += 1
         return True

@@ -8,6 +8,7 @@ import pytest
 
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.cluster import drain
+from k8s_core.model.config.derive.workers import CONTROL_PLANE_TAINT
 from k8s_core.model.nodes import debts
 from k8s_core.model.nodes import drain as rules
 from k8s_core.model.util import clock
@@ -32,7 +33,8 @@ class Api:
 
     def __init__(self):
         self.nodes = {f"w{number}": objects.node(f"w{number}") for number in range(1, 6)}
-        self.pods, self.budgets, self.objects, self.refused, self.failing, self.owed = {}, [], {}, set(), set(), {}
+        self.pods, self.budgets, self.objects, self.refused, self.failing = {}, [], {}, set(), set()
+        self.kinds, self.owed = {**KINDS}, None
 
     def owner(self, version, kind, name, parent=(), **fields):
         path = f"/apis/{version}/namespaces/shop/{kind.lower()}s/{name}"
@@ -98,7 +100,7 @@ class Api:
             "/api/v1/namespaces/shop/pods": {"items": [*self.pods.values()]},
             "/apis/policy/v1/namespaces/shop/poddisruptionbudgets": {"items": self.budgets},
         }
-        for version, kinds in KINDS.items():
+        for version, kinds in self.kinds.items():
             resources = [{"name": f"{kind.lower()}s", "kind": kind, "namespaced": True} for kind in kinds]
             resources += [{"name": f"{kind.lower()}s/scale", "kind": "Scale"} for kind in kinds if kinds[kind]]
             documents[f"/apis/{version}"] = {"resources": resources}
@@ -106,7 +108,7 @@ class Api:
 
     def begin(self, *names):
         for start in drain.begin({}, names).values():
-            self.owed = debts.merged(self.owed, json.loads(json.dumps(start["debts"])))
+            self.owed = debts.merged(self.owed or {}, json.loads(json.dumps(start["debts"])))
 
     def left(self, *names, forced=(), unpaced=(), placeless=()):
         by_node = drain.evict({}, names, forced, None, unpaced, self.owed, placeless)
@@ -199,6 +201,25 @@ def test_replacements_that_fit_only_on_this_node_do_not_hold_its_drain(api, begi
     assert api.evict("w1") == ["web-a-0"]
 
 
+def test_replacement_that_preempts_other_pods_is_waited_for(api, begin):
+    api.deployment(["w1", "w1"])
+    begin("w1")
+    api.replace(api.evict("w1")[0], "")
+    api.pods["web-a-1"]["status"]["nominatedNodeName"] = "w2"
+    assert api.evict("w1") == []
+
+
+@pytest.mark.parametrize("is_alone", [True, False])
+def test_only_worker_does_not_wait_for_a_pod_that_its_drained_operator_cannot_recreate(api, begin, is_alone):
+    api.workload("db", ["w1"] * 3, "Cluster", OPERATOR)
+    api.nodes = {"w1": objects.node("w1"), "c1": objects.node("c1", taints=[CONTROL_PLANE_TAINT] if is_alone else [])}
+    begin("w1")
+    assert api.evict("w1") == ["db-2"]
+    assert api.evict("w1") == []
+    del api.pods["db-2"]
+    assert api.evict("w1") == (["db-1"] if is_alone else [])
+
+
 def test_replacement_that_may_stay_without_a_place_holds_no_drain_while_it_has_none(api):
     api.workload("db", ["w1", "w1", "w3"])
     api.nodes["w2"] = objects.node("w2", cordon="formula")
@@ -225,6 +246,20 @@ def test_degraded_stateful_workload_keeps_its_majority(api, begin, members, age_
     api.replace("db-1", "w2", age_s=age_s)
     begin("w1")
     assert len(api.evict("w1")) == count
+
+
+@pytest.mark.parametrize("has_budget", [True, False], ids=["budget", "floor"])
+@pytest.mark.parametrize(
+    ("policy", "name", "is_held"), [("OrderedReady", "w3", True), ("OrderedReady", "w1", False), ("Parallel", "w3", False)]
+)
+def test_member_stays_that_its_stateful_set_would_not_recreate(api, begin, has_budget, policy, name, is_held):
+    path = api.workload("db", [*api.nodes])
+    api.objects[path]["spec"]["podManagementPolicy"] = policy
+    api.budgets = [objects.budget("db", allowed=1)] if has_budget else []
+    api.replace("db-1", "w2", age_s=3600)
+    begin(name)
+    (left,) = api.left(name)
+    assert (left["cause"] == "paced", "shop/db-1 on w2" in left["culprit"]) == (is_held, is_held)
 
 
 @pytest.mark.parametrize(
@@ -341,6 +376,15 @@ def test_drain_begins_only_on_nodes_that_can_be_drained(api):
     assert (starts["w1"]["debts"][DB]["ready"], starts["w2"]["debts"]) == (3, {})
 
 
+def test_pod_that_has_become_ready_since_the_drain_began_stays_until_it_is_owed(api):
+    api.workload("db", ["w1"], is_ready=False)
+    api.begin("w1")
+    api.replace("db-0", "w1", is_ready=True)
+    assert api.evict("w1") == []
+    api.begin("w1")
+    assert api.evict("w1") == ["db-0"]
+
+
 def test_debt_is_open_until_the_replacement_is_ready(api):
     def state():
         return [(own["ready"], own["needed"], own["is_waiting"], own["cause"]) for own in api.shortfalls().values()]
@@ -380,6 +424,19 @@ def test_missing_pod_is_owed_unless_its_owner_is_seen_to_want_fewer(api, version
     if event == "deleted":
         del api.objects[path]
     assert bool(api.shortfalls()) == (event in ("nothing", "unreadable"))
+
+
+@pytest.mark.parametrize("event", ["kind deleted", "group deleted", "discovery fails"])
+def test_workload_whose_operator_is_uninstalled_is_owed_nothing(api, event):
+    path = api.workload("db", ["w1", "w2", "w3"], "Cluster", OPERATOR)
+    api.begin("w1")
+    api.pods.clear()
+    del api.objects[path], api.kinds[OPERATOR]
+    if event == "kind deleted":
+        api.kinds[OPERATOR] = {"Task": False}
+    if event == "discovery fails":
+        api.failing.add(f"/apis/{OPERATOR}")
+    assert bool(api.shortfalls()) == (event == "discovery fails")
 
 
 def test_replicas_of_a_custom_resource_that_do_not_count_its_pods_settle_nothing(api):

@@ -90,6 +90,13 @@ def test_wave_leaves_room_for_its_pods():
     assert sizes(plan(pods, nodes=[*map(node, NAMES), node("spare", cpu="6")])) == [2] * 4
 
 
+@pytest.mark.parametrize("crowded", ["w1", "w2"])
+def test_node_goes_alone_if_its_drain_has_to_see_that_replacements_wait_for_it(crowded):
+    full = [pod(f"agent-{name}", name, "agent", "DaemonSet", cpu="3500m") for name in [*NAMES, "spare"] if name != crowded]
+    forecast = plan([*full, *replicas("web", [crowded] * 2, cpu="1")])
+    assert sorted(forecast["waves"], key=len) == [[crowded], [name for name in NAMES if name != crowded]]
+
+
 def test_wave_leaves_a_node_of_the_pool_that_its_pods_select():
     nodes = [node(name, {"pool": "db"} if name in NAMES[:3] else {}) for name in NAMES]
     pods = [own for name in NAMES[:3] for own in replicas(name, [name, *[""] * 7], nodeSelector={"pool": "db"})]
