@@ -82,7 +82,7 @@ def disruption(node: NodeInfo, index: NodeIndex, ignored: Collection[str], marks
     overdrawn = [*_of_waiting_pods(node, forecasts)]
     found = [*_of_budgets(node, movable), *overdrawn, *(_unmanaged(node, pod) for pod in unmanaged)]
     for workload, pods in workloads.items():
-        left = [forecasts[pod] for pod in pods if forecasts[pod].fate is not Fate.MOVES]
+        left = [forecasts[pod] for pod in pods if forecasts[pod].fate is not Fate.MOVES and not _is_agent(pod)]
         found += _of_placement(node, workload, left, "last-worker" in ignored)
         found += _of_replicas(node, workload, pods, sum(not own.is_guess for own in left), "workloads" in ignored)
     found = [blocker for blocker in found if blocker["blocks"]] or found  # nobody feels a drain that is blocked
@@ -108,6 +108,8 @@ def _forecasts(
 
 def _by_constraint(node: NodeInfo, pod: PodInfo, index: NodeIndex, marks: Marks | None) -> PodForecast:
     """Return the forecast that follows from the labels, the taints and the state of the nodes."""
+    if _is_agent(pod):
+        return PodForecast(Fate.HAS_NO_PLACE if _obstacle_to_return(node, pod, index, marks) else Fate.WAITS)
     eligible = index.eligible(pod.demand.constraint)
     others = [other.name for other in eligible[: MAX_NAMES + 2] if other is not node]
     if others and others[0] in index.usable:
@@ -121,6 +123,11 @@ def _by_constraint(node: NodeInfo, pod: PodInfo, index: NodeIndex, marks: Marks 
     if obstacle := _obstacle_to_return(node, pod, index, marks):
         return PodForecast(Fate.HAS_NO_PLACE, f"{obstacle}, and {reason}")
     return PodForecast(Fate.WAITS, reason, lacks_peers=bool(others))
+
+
+def _is_agent(pod: PodInfo) -> bool:
+    """Tell whether a pod serves only its node. Longhorn recreates such a pod only there, and not while that is cordoned."""
+    return WorkloadKey.parse(pod.owner).kind == "InstanceManager"
 
 
 def _obstacle_to_return(node: NodeInfo, pod: PodInfo, index: NodeIndex, marks: Marks | None) -> str:

@@ -241,6 +241,15 @@ def test_pod_that_only_waits_for_its_node_is_not_placeless():
     assert plan(DATABASE, names=["w1"], ignored=["last-worker"], **local(node("w1")))["placeless"] == {}
 
 
+@pytest.mark.parametrize("fate", ["returns", "removed", "cordoned"])
+def test_instance_manager_of_longhorn_is_owed_only_if_its_node_returns(fate):
+    nodes = [node("w1", cordon="operator" if fate == "cordoned" else ""), node("w2")]
+    pods, leaving = replicas("im", ["w1"], kind="InstanceManager"), ["w1"] if fate == "removed" else []
+    forecast = plan(pods, [budget("im", 0, expected=1)], nodes, names=["w1"], leaving=leaving)
+    assert forecast["waves"] == [["w1"]]
+    assert forecast["placeless"] == ({} if fate == "returns" else {"w1": ["shop/InstanceManager/im"]})
+
+
 def members(ready, down):
     failing = [pod(f"down-{number}", name, "db", "StatefulSet", is_ready=False) for number, name in enumerate(down)]
     return [*replicas("db", ready, kind="StatefulSet"), *failing]
