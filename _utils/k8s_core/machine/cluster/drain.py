@@ -45,15 +45,15 @@ def debts_of(api: Instance, names: Collection[str]) -> dict[str, dict[str, Debt]
 
 def shortfalls(api: Instance, owed: Mapping[str, Debt]) -> dict[str, Shortfall]:
     """Return the debts that are still open."""
-    result = {}
+    result, now = {}, time.time()
     with Client(api, TRIES) as client:
         owners = Owners(client)
         workloads = _LiveWorkloads(client, owners)
         for key in owed:
             debt, pods = workloads.remaining(key, owed[key]), workloads.pods(key)
-            if workloads.ready(key) >= debt["ready"]:
+            if sum(debts.pays(pod, now) for pod in pods) >= debt["ready"]:
                 continue  # which spares the requests for its owner
-            if lack := debts.shortfall(debt, owners.wish(WorkloadKey.parse(key).namespace, debt["owners"]), pods):
+            if lack := debts.shortfall(debt, owners.wish(WorkloadKey.parse(key).namespace, debt["owners"]), pods, now):
                 result[key] = lack
     return result
 

@@ -17,6 +17,8 @@ from k8s_core.model.util import clock
 
 Object = Mapping[str, Any]
 
+FIRST_START_S, AFTER_CRASH_S = 5, 30  # for which a container without a readiness probe has to run
+
 
 class Owner(TypedDict):
     """Names an object that owns pods, as an entry of ``ownerReferences`` does."""
@@ -66,6 +68,18 @@ def serves(pod: Pod) -> bool:
     return node_gate.is_ready(pod) and not drain.is_leaving(pod) and not drain.has_ended(pod)
 
 
+def pays(pod: Pod, now: float) -> bool:
+    """Tell whether a pod helps to settle a debt. Without a readiness probe, one that keeps crashing is ready for a moment."""
+    if not serves(pod) or any("readinessProbe" in container for container in pod["spec"]["containers"]):
+        return serves(pod)
+    return all(_has_proved_itself(container, now) for container in pod["status"].get("containerStatuses") or ())
+
+
+def _has_proved_itself(container: Object, now: float) -> bool:
+    started = container["state"].get("running", {}).get("startedAt")
+    return not started or now - clock.epoch(started) >= (AFTER_CRASH_S if container.get("restartCount") else FIRST_START_S)
+
+
 def is_owed(pod: Pod) -> bool:
     """Tell whether the eviction of a pod costs a workload something."""
     return bool(drain.replica_of(pod)) and serves(pod) and not drain.stays(pod) and not drain.ends_by_itself(pod)
@@ -100,9 +114,12 @@ def needed(debt: Debt, wish: Wish) -> int:
     return min(debt["ready"], wish.pods) if wish.is_exact or has_fallen else debt["ready"]
 
 
-def shortfall(debt: Debt, wish: Wish, pods: Sequence[Pod]) -> Shortfall | None:
+def shortfall(debt: Debt, wish: Wish, pods: Sequence[Pod], now: float) -> Shortfall | None:
     """Return what a workload with these pods still lacks; None if the debt is settled."""
     result = lack(pods, needed(debt, wish))
+    if unproven := [drain.name_of(pod) for pod in pods if serves(pod) and not pays(pod, now)]:
+        reason = result["cause"] if result["ready"] < result["needed"] else f"{unproven[0]} has only just started"
+        result |= {"ready": result["ready"] - len(unproven), "cause": reason}
     return result if result["ready"] < result["needed"] else None
 
 

@@ -447,6 +447,20 @@ def test_replicas_of_a_custom_resource_that_do_not_count_its_pods_settle_nothing
     assert api.shortfalls()["shop/Cluster/db"]["needed"] == 3
 
 
+@pytest.mark.parametrize(
+    ("running_s", "restarts", "has_probe", "is_open"),
+    [(1, 0, False, True), (10, 0, False, False), (10, 3, False, True), (60, 3, False, False), (1, 3, True, False)],
+)
+def test_pod_that_is_ready_only_between_its_crashes_settles_nothing(api, running_s, restarts, has_probe, is_open):
+    api.workload("db", ["w1", "w2", "w3"])
+    api.begin("w1")
+    api.replace("db-0", "w1", is_ready=True, restarts=restarts)
+    pod = api.pods["db-0"]
+    pod["spec"]["containers"] = [{"name": "db", **({"readinessProbe": {}} if has_probe else {})}]
+    pod["status"]["containerStatuses"][0]["state"] = {"running": {"startedAt": clock.timestamp(time.time() - running_s)}}
+    assert bool(api.shortfalls()) is is_open
+
+
 def test_new_revision_pays_the_debt_of_a_deployment(api):
     api.deployment(["w3"], revision="b")
     api.deployment(["w1", "w2"])
