@@ -10,7 +10,7 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.roll import loop, stages
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import Action, names
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
@@ -30,11 +30,11 @@ class PluginUpdate(Action):
         return False
 
     def preview(self, run: Run, wave: Wave) -> Iterator[Step]:
-        message = f"{stages.names(wave)} would get the CNI plugins of the updated package."
+        message = f"{names(wave)} would get the CNI plugins of the updated package."
         yield Report(self.title(wave), Result(message, Outcome.PLANNED, _changes(wave)), about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Update the CNI plugins on {stages.names(wave)}"
+        return f"Update the CNI plugins on {names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         errors = jobs.tell(run, [member.node for member in wave], jobs.change_s(run), remote.node.update_plugins())

@@ -16,7 +16,7 @@ from k8s_core.master.nodes import endpoint, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import shares
 from k8s_core.master.roll import preflight, stages, starting
-from k8s_core.master.roll.action import Action, WaveStage
+from k8s_core.master.roll.action import Action, WaveStage, names
 from k8s_core.master.roll.state import Importance, Roll
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import node_health
@@ -55,7 +55,7 @@ class CredentialUpdate(Action):
         yield Report(self.title(wave), result, about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Update the credentials of {stages.names(wave)}"
+        return f"Update the credentials of {names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         pki, members = run.config["pki"], [member.node for member in wave]

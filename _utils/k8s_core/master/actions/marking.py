@@ -11,7 +11,7 @@ from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import ignores, override, some
 from k8s_core.master.pki import shares
 from k8s_core.master.roll import stages
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import Action, names
 from k8s_core.master.roll.state import Roll
 from k8s_core.master.state import node_notes
 from k8s_core.model.config.node_schema import Marks
@@ -98,7 +98,7 @@ class Marking(Action):
         yield Report(self.title(wave), result, about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Set the labels and taints of {stages.names(wave)}"
+        return f"Set the labels and taints of {names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         self.previous |= {member.name: shares.marks(run.config["pki"], member.node.id) for member in wave}
@@ -111,8 +111,6 @@ class Marking(Action):
             registration.mark(run, former)
         rollbacks = {name: Update(result="old serving", error=errors[name], seconds=0) for name in former}
         return {name: outcome(error) for name, error in errors.items()} | rollbacks
-
-    revert = conclude
 
     def report(self, run: Run, wave: Wave) -> Result:
         members = [member.node for member in wave if not member.update["error"]]

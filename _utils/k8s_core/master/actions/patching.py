@@ -11,7 +11,7 @@ from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
 from k8s_core.master.roll import conditions, cordons, debts, planning, recheck, stages
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import Action, names
 from k8s_core.master.state import node_notes
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node, NodeKind
@@ -43,7 +43,7 @@ def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, st
 def record_debts(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
     """Record the debts before the SLS. The drain would not count the pods that the SLS has broken, nor would the gate."""
     if run.request.reboot.sls and (members := [member for member in wave if member.node.serves]):
-        yield debts.RecordDebts(f"Count the ready pods of {stages.names(members)}", members)
+        yield debts.RecordDebts(f"Count the ready pods of {names(members)}", members)
 
 
 def apply_sls(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
@@ -125,7 +125,7 @@ class Patching(Action):
         yield from record_done(run, self, wave)
 
     def title(self, wave: Wave) -> str:
-        return f"Reboot {stages.names(wave)}"
+        return f"Reboot {names(wave)}"
 
     def timeout_s(self, run: Run, wave: Wave) -> float:
         return run.request.reboot.timeout_s if any(member.drain == "yes" for member in wave) else super().timeout_s(run, wave)

@@ -218,9 +218,8 @@ class Settle(RebootStep):
     """Waits until a rebooted controller takes requests. Admission and load balancers need a moment after the gate."""
 
     def execute(self, run: Run) -> Result:
-        if not run.test:
-            run.call(self.machines[0], remote.operation.settle())
-            waiting.pause(run.config["rollout"]["turn"]["settle_s"])
+        run.call(self.machines[0], remote.operation.settle())
+        waiting.pause(run.config["rollout"]["turn"]["settle_s"])
         return Result("Passed.")
 
 

@@ -11,7 +11,7 @@ from k8s_core.master.nodes import handback, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import eviction, shares
 from k8s_core.master.roll import announcing, conditions, cordons, debts, planning, preflight, recheck, stages, stopping
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import Action, names
 from k8s_core.master.roll.state import Errors, Importance, Roll
 from k8s_core.master.roll.wave import pass_stages
 from k8s_core.master.state import node_notes
@@ -203,7 +203,7 @@ class Removal(Action):
             yield Report(self.title([member]), result, about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Remove {stages.names(wave)}"
+        return f"Remove {names(wave)}"
 
 
 @dataclass(frozen=True)

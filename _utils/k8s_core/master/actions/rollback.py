@@ -6,7 +6,7 @@ from k8s_core.master.actions import update
 from k8s_core.master.engine.step import Run
 from k8s_core.master.nodes import changes
 from k8s_core.master.roll import stages
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import Action, names
 from k8s_core.master.roll.state import Importance, Roll
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
@@ -26,7 +26,7 @@ class Rollback(Action):
         return update.without_drain(node)
 
     def title(self, wave: Wave) -> str:
-        return f"Roll back the interrupted change of {stages.names(wave)}"
+        return f"Roll back the interrupted change of {names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         outcomes = update.conclude(run, {member.name: "its change was interrupted" for member in wave})

@@ -15,7 +15,7 @@ from k8s_core.master.nodes.changes import KubeletChange, kills_containers
 from k8s_core.master.nodes.wording import by_reason, ignores, some
 from k8s_core.master.pki import material, shares
 from k8s_core.master.roll import gate, stages
-from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, WaveStage
+from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, WaveStage, names
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import pins
@@ -110,7 +110,7 @@ class KubeletUpdate(Action):
         yield Report(self.title(wave), Result("Would change.", Outcome.PLANNED, rows=rows), about="nodes")
 
     def title(self, wave: Wave) -> str:
-        return f"Update the kubelet on {stages.names(wave)}"
+        return f"Update the kubelet on {names(wave)}"
 
     def apply(self, run: Run, wave: Wave) -> dict[str, Update]:
         members = [member.node for member in wave]
@@ -172,7 +172,7 @@ class Installation(KubeletUpdate):
             yield error
 
     def title(self, wave: Wave) -> str:
-        return f"Start the kubelet on {stages.names(wave)}"
+        return f"Start the kubelet on {names(wave)}"
 
 
 def without_drain(node: Node) -> str:

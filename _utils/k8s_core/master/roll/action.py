@@ -1,9 +1,11 @@
 """This module defines an action: one kind of change to nodes, with the stages through which a roll takes them for it."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import ClassVar
 
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.nodes.wording import some
 from k8s_core.model.config.node_schema import Marks
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_reports import Update
@@ -89,7 +91,7 @@ class Action:
 
     def revert(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
         """Roll back a change that ``conclude`` has kept."""
-        return {name: outcome(error) for name, error in errors.items()}
+        return self.conclude(run, errors)
 
     @classmethod
     def keep(cls, run: Run, members: Sequence[Node]) -> dict[str, Update]:
@@ -99,3 +101,21 @@ class Action:
     def report(self, run: Run, wave: Wave) -> Result:
         """Record how the change of these nodes has ended, as their ``update`` says, and describe that."""
         return Result("Recorded.")
+
+
+def names(wave: Wave) -> str:
+    """Join the names of a wave's nodes for a message."""
+    return some(member.name for member in wave)
+
+
+@dataclass(frozen=True)
+class WaveStep(Step):
+    """Is the base class of the steps that do something to the nodes of a wave."""
+
+    action: Action
+    wave: Wave
+    part = "nodes"
+
+    @property
+    def concerns(self) -> str:
+        return names(self.wave)

@@ -3,16 +3,15 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import accepts_loss, by_reason, ignores, override, some
 from k8s_core.master.roll import cordons, polling
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import WaveStep
 from k8s_core.master.roll.debts import of_nodes, store
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.nodes import drain as rules
-from k8s_core.model.nodes import node_reports
+from k8s_core.model.nodes import drain, node_reports
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.debts import DrainStart
 from k8s_core.model.nodes.drain import RemainingPod
@@ -23,25 +22,15 @@ from k8s_core.system.waiting import Deadline
 RECOVERY_S = 30  # for which a Node may be NotReady, as after a restart of its API server
 
 
-def step(action: Action, wave: Wave) -> Step:
-    return Drain(f"Drain {some(member.name for member in wave)}", action, wave)
-
-
 @dataclass(frozen=True)
-class Drain(Step):
+class Drain(WaveStep):
     """
     Drains nodes, and waits until their pods are gone and their volumes are released.
 
     A node that cannot be drained in time has trouble. One whose kubelet cannot terminate pods is left as it is.
     """
 
-    action: Action
-    wave: Wave
     part, changes_machines = "drain", True
-
-    @property
-    def concerns(self) -> str:
-        return some(member.name for member in self.wave)
 
     def execute(self, run: Run) -> Result:
         deadline = Deadline(run.config["worker"]["drain_timeout_s"])
@@ -64,11 +53,11 @@ class Drain(Step):
         return Result("All pods were moved off the node." if members else "Left out, as requested.")
 
     def _explain_pods(self, run: Run, member: NodeProgress, pods: Sequence[RemainingPod]) -> str:
-        causes = " ".join(rules.sentences(pods))
+        causes = " ".join(drain.sentences(pods))
         if any(pod["cause"] in ("unmanaged", "unfinished") for pod in pods):
             advice = "Delete or move it, or let it end. The override deletes it for good."
             return f"it cannot be drained: {causes} {advice} {override(run, 'unmanaged-pods', [member.name])}"
-        cause, is_safe = f"{causes} {rules.advice(pods)}.", not rules.would_finish_off(pods)
+        cause, is_safe = f"{causes} {drain.advice(pods)}.", not drain.would_finish_off(pods)
         if is_safe and all(pod["cause"] == "paced" for pod in pods):  # this override still evicts the pods in good order
             return f"{self._explain(run, member, cause, may_skip=False)} {override(run, 'workloads', [member.name])}"
         return self._explain(run, member, cause, may_skip=is_safe)
@@ -110,7 +99,7 @@ def _evict(run: Run, members: Wave, deadline: Deadline) -> tuple[list[str], Mapp
             store(run, members, jobs.ask(run, remote.api.debts_of(paced)))  # a workload may have gained pods
         owed = of_nodes(member.node for member in members)
         left = jobs.ask(run, remote.api.evict(busy, forced, uids, unpaced, owed, placeless)) if busy else {}
-        return rules.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})
+        return drain.describe({name: pods for name, pods in left.items() if all(pod["cause"] != "unmanaged" for pod in pods)})
 
     polling.wait(run, remaining, deadline)
     return names, left

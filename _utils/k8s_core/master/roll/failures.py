@@ -7,9 +7,10 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
-from k8s_core.master.roll import conditions, cordons, debts, drain, gate, planning, stages, stopping, trials
+from k8s_core.master.roll import conditions, cordons, debts, gate, planning, stages, stopping, trials
+from k8s_core.master.roll.action import WaveStep, names
+from k8s_core.master.roll.drain import Drain
 from k8s_core.master.roll.planning import Rank
-from k8s_core.master.roll.stages import WaveStep, names
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.nodes import decision, node_gate
 from k8s_core.model.nodes.decision import Decision
@@ -50,7 +51,7 @@ def _roll_back(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
             waits = [*debts.after_drain(run, [other.node for other in refilled[:number]]), *conditions.steps(run)]
             yield from (replace(step, for_rollback=member) for step in waits if not member.trouble)
         if not member.trouble:
-            yield drain.step(roll.action, [member])
+            yield Drain(f"Drain {member.name}", roll.action, [member])
         yield RollBack(f"Roll back {member.name}", roll.action, [member])
         yield CheckRollback(f"Check {member.name} after the rollback", roll.action, [member], roll)
         if member.node.cordon and not _failure(member).after_rollback.is_unfit:

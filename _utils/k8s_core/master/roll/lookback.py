@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.roll import failures, gate, planning, stages, stopping, symptoms, trials
-from k8s_core.master.roll.stages import WaveStep
+from k8s_core.master.roll.action import WaveStep
 from k8s_core.master.roll.state import Roll
 from k8s_core.master.roll.symptoms import Symptoms
 from k8s_core.model.config.node_schema import KUBELET

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.roll import cordons, gate, stages, stopping, trials
-from k8s_core.master.roll.action import Action
-from k8s_core.master.roll.stages import CheckNode, WaveStep
+from k8s_core.master.roll.action import Action, WaveStep, names
+from k8s_core.master.roll.stages import CheckNode
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeState, RollbackState, Wave
 from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
@@ -36,15 +36,15 @@ def steps(
     ]
     action = EarlierChange(timeout_s)
     for changes, wave in grouping.by_key((_changes(member), member) for member in members).items():
-        names = stages.names(wave)
-        title = f"Check that {names} works as before its {changes}"
+        checked = names(wave)
+        title = f"Check that {checked} works as before its {changes}"
         if run.test:
-            result = Result(f"{names} would be checked after its {changes}.", Outcome.PLANNED, {names: "checked"})
+            result = Result(f"{checked} would be checked after its {changes}.", Outcome.PLANNED, {checked: "checked"})
             yield Report(title, result, about="nodes")
             continue
         yield CheckNode(title, action, wave)
         yield from stages.check_daemon_sets(run, action, [member for member in wave if not member.failure])
-        yield EndTrial(f"Finish the {changes} of {names}", action, wave, is_required, looked_back_at)
+        yield EndTrial(f"Finish the {changes} of {checked}", action, wave, is_required, looked_back_at)
         yield from cordons.lift(member.node for member in wave)
     return [member for member in members if member.state is NodeState.DONE]
 

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.nodes.wording import by_reason, some, subject
+from k8s_core.master.nodes.wording import by_reason, subject
 from k8s_core.master.roll import cordons, debts, gate, trials
-from k8s_core.master.roll import drain as draining
-from k8s_core.master.roll.action import Action
+from k8s_core.master.roll.action import Action, WaveStep, names
+from k8s_core.master.roll.drain import Drain
 from k8s_core.model.nodes import node_gate
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, RollbackState, Wave
@@ -29,7 +29,7 @@ def drain(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
     """Drain the nodes that need it, once no evicted pod is owed."""
     if members := [member for member in wave if member.drain == "yes" and member.node.api]:
         yield from debts.before_drain(run, [member.node for member in members])
-        yield draining.step(action, members)
+        yield Drain(f"Drain {names(members)}", action, members)
 
 
 def apply_change(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
@@ -65,23 +65,6 @@ def await_workloads(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
 PASS_GATE = (check_node, check_daemon_sets, keep_change)
 RETURN_TO_SERVICE = (uncordon, await_workloads)
 CHANGE = (record_baseline, drain, apply_change, *PASS_GATE, *RETURN_TO_SERVICE)
-
-
-def names(wave: Wave) -> str:
-    return some(member.name for member in wave)
-
-
-@dataclass(frozen=True)
-class WaveStep(Step):
-    """Is the base class of the steps that do something to the nodes of a wave."""
-
-    action: Action
-    wave: Wave
-    part = "nodes"
-
-    @property
-    def concerns(self) -> str:
-        return names(self.wave)
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import aside
-from k8s_core.master.roll import announcing, failures, stages, stopping
+from k8s_core.master.roll import announcing, failures, stopping
+from k8s_core.master.roll.action import names
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.nodes.progress import NodeState, Wave
 
@@ -16,7 +17,7 @@ def pass_stages(run: Run, roll: Roll, wave: Wave) -> Iterator[Step]:
     After a harm, the others go on only until their change is kept or rolled back. Then the run fails.
     """
     action = roll.action
-    run.upcoming = [f"Finish the {action.name} of {stages.names(wave)}"]
+    run.upcoming = [f"Finish the {action.name} of {names(wave)}"]
     with announcing.of_wave(run, roll, [member.name for member in wave]):
         for member in wave:
             member.begin(len(roll.waves))
