@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator
 
-from k8s_core.master.actions import update
+from k8s_core.master.actions import preparation
 from k8s_core.master.engine.step import LateFailure, Report, Run, Step, warning
 from k8s_core.master.nodes import findings
 from k8s_core.master.nodes.wording import by_reason, some
@@ -36,7 +36,7 @@ def steps(run: Run, registering: Collection[str], changing: Collection[str]) -> 
     if run.test:
         unsynced = [node for node in declared if node.is_unsynced]
         new = [(node.name, node.target) for node in unsynced if node.target and node.name in registering]
-        remarks += [(name, text) for name, target in new for text in update.forecast(target)]
+        remarks += [(name, text) for name, target in new for text in preparation.forecast(target)]
         advice = "no modules of this version of the formula. A real run sends them."
         unknown |= {node.name: advice for node in unsynced if node.name not in registering}
     if remarks:

@@ -1,22 +1,20 @@
 """This module decides what a deploy has to do on the nodes, and runs their preflight."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from k8s_core.master.actions import marking, removal, update
+from k8s_core.master.actions import marking, preparation, removal, update
 from k8s_core.master.actions.update import KubeletUpdate
-from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, changes, inventory, jobs, pinning, pod_network, proxy
+from k8s_core.master.nodes import changes, inventory, jobs, pod_network, proxy
 from k8s_core.master.nodes.changes import KubeletChange
-from k8s_core.master.nodes.inventory import SurveyNodes
-from k8s_core.master.nodes.wording import by_reason, ignores, override, some
+from k8s_core.master.nodes.wording import ignores, override
 from k8s_core.master.roll import preflight, starting
 from k8s_core.master.roll.state import Errors, Importance, Roll
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Inventory, Node, NodeKind
 from k8s_core.model.nodes.progress import NodeProgress
-from k8s_core.model.runs.result import Outcome, Result
 
 
 @dataclass(frozen=True)
@@ -55,7 +53,7 @@ class NodeWork:
 def plan(run: Run, is_early: bool = False) -> NodeWork:
     """Decide what is due on the nodes, and run the preflight. ``is_early`` means that the control plane has yet to change."""
     members = [node for node in run.nodes.of(NodeKind.DECLARED) if node.machine and node.name not in run.unprepared]
-    due, fatal = _changes(run, run.unprepared)
+    due, fatal = _changes(run)
     marks = marking.roll(run, [node for node in members if marking.is_due(run, node)])
     # Until the control plane is as declared, an endpoint may not exist yet, unless some node already reaches it.
     is_final = not (run.test or is_early) or all(
@@ -72,9 +70,8 @@ def plan(run: Run, is_early: bool = False) -> NodeWork:
         restarts.live_texts = jobs.read(run, restarting, jobs.QUESTION_S, remote.node.texts(), dict[str, str]).results
     installation = installation_roll(update.Installation({change.name: change for change in due if change.is_new}, servers))
     updates, changing = Roll(restarts, restarts.members()), {change.name for change in due}
-    others = Roll(
-        restarts, [NodeProgress(node, is_in_service=False) for node in members if lacks(node) and node.name not in changing]
-    )
+    lacking = [node for node in members if preparation.lacks(node) and node.name not in changing]
+    others = Roll(restarts, [NodeProgress(node, is_in_service=False) for node in lacking])
     rolls = (installation, updates, marks, others, removal.roll(run, removal.confirmed(run), Importance.REQUIRED))
     errors = [error for own in rolls for error in preflight.screen(run, own).errors]
     troubles = [trouble for own in rolls for trouble in preflight.screen(run, own).troubles]
@@ -98,9 +95,9 @@ def unreached(run: Run, work: NodeWork) -> dict[str, str]:
     return result
 
 
-def _changes(run: Run, excluded: Collection[str]) -> tuple[list[KubeletChange], Errors]:
+def _changes(run: Run) -> tuple[list[KubeletChange], Errors]:
     """Return the changes that are due, and the errors in the declaration itself."""
-    due = [change for change in changes.due(run.nodes) if change.name not in excluded]
+    due = [change for change in changes.due(run.nodes) if change.name not in run.unprepared]
     rollbacks = {
         name: note
         for name, note in update.rolled_back(run).items()
@@ -138,53 +135,3 @@ def install(run: Run, roll: Roll) -> Iterator[Step]:
     """Yield the steps that start new kubelets. A canary needs a pod network with which to test it."""
     has_network = bool(run.nodes.listing_error) or any(node.is_ready for node in run.nodes)
     return starting.steps(run, roll, has_canaries=has_network)
-
-
-def lacks(node: Node) -> list[str]:
-    """Return the preparations and downloads that a machine still needs."""
-    return [*node.machine["unprepared"], *node.machine["downloads"]] if node.machine else []
-
-
-def prepare(run: Run, members: Sequence[Node], follows_pillar: bool = False) -> Iterator[Step]:
-    """
-    Yield the steps that give machines their runtime, kernel settings and programs, and then survey the nodes again.
-
-    New programs are pinned, and a node that has got another file is set aside before it runs that. With
-    ``follows_pillar``, a pin in the pillar replaces a recorded one.
-    """
-    yield from _provide(run, members)
-    yield from pinning.record(run, follows_pillar)
-    names = {node.name for node in members} - run.unprepared
-    if errors := {name: error for name, error in pinning.errors(run).items() if name in names}:
-        aside.add_unprepared(run, errors)
-        yield SurveyNodes()  # by which the work is planned again, without them
-
-
-def _provide(run: Run, members: Sequence[Node]) -> Iterator[Step]:
-    if run.test:
-        for line in by_reason({node.name: f"would get {', '.join(lacks(node))}." for node in members if lacks(node)}):
-            yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}), about="nodes")
-        return
-    locks = {node.name: node.machine["package_lock"] for node in members if node.machine and node.machine["package_lock"]}
-    for line in by_reason({name: f"waiting for {holder}, which holds the lock of apt." for name, holder in locks.items()}):
-        yield Report("Prepare the machines", Result(line), prominent=True)
-    if names := [node.minion for node in members if node.machine and node.machine["unprepared"]]:
-        yield InstallRuntime("Install the container runtime and the kernel settings", names, ["runtime"])
-    if lacking := [node for node in members if node.machine and node.machine["downloads"] and node.name not in run.unprepared]:
-        programs = dict.fromkeys(name for node in lacking if node.machine for name in node.machine["downloads"])
-        yield update.FetchBinaries(f"Download {some(programs)}", lacking)
-    if names or lacking:
-        yield SurveyNodes()
-
-
-@dataclass(frozen=True)
-class InstallRuntime(jobs.ApplyOnNodes):
-    """Applies the SLS ``runtime``. A few machines on which that fails are set aside."""
-
-    def execute(self, run: Run) -> Result:
-        result, errors = self.tolerantly(run)
-        failed = {node: errors[node.minion] for node in run.nodes if node.minion in errors}
-        if not errors or aside.are_many(run, failed):
-            return result
-        aside.add_unprepared(run, {node.name: f"it cannot be prepared: {error}" for node, error in failed.items()})
-        return jobs.without(result, errors)

@@ -10,11 +10,14 @@ from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
-from k8s_core.master.roll import conditions, cordons, debts, planning, recheck, stages
+from k8s_core.master.roll import conditions, cordons, debts, planning, recheck, remedies, stages
 from k8s_core.master.roll.action import Action, names
 from k8s_core.master.state import node_notes
+from k8s_core.model.config.node_schema import KUBELET
+from k8s_core.model.nodes import trial
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node, NodeKind
+from k8s_core.model.nodes.node_health import READY
 from k8s_core.model.nodes.progress import NodeProgress, Wave
 from k8s_core.model.runs.result import Outcome, Result
 
@@ -25,10 +28,19 @@ def check_controllers(run: Run, names: list[str]) -> Iterator[Step]:
     yield CheckRestartable()
 
 
-def machines(run: Run, minions: Iterable[str]) -> dict[str, Node]:
+def machines(run: Run, minions: Iterable[str], interrupted: Sequence[str]) -> dict[str, Node]:
     """Return the inventory entry of each minion. A controller without a kubelet gets a placeholder that has no API object."""
     known = {node.minion: node for node in run.nodes.of(NodeKind.DECLARED)} | inventory.find_controllers(run)
-    return {minion: known.get(minion) or Node(minion, NodeKind.FOREIGN, node_notes.empty(), minion) for minion in minions}
+    if any(node.is_ready for node in run.nodes):
+        _migrate(known[minion] for minion in interrupted if minion in known)
+    return {own: known.get(own) or Node(own, NodeKind.FOREIGN, node_notes.empty(), own) for own in (*minions, *interrupted)}
+
+
+def _migrate(interrupted: Iterable[Node]) -> None:
+    """Give a trial to the nodes at which a reboot of release 1.1 has ended. It stored none, so only their cordon tells."""
+    for node in interrupted:
+        if node.cordon == "formula" and not node.notes["trial"]:
+            node.notes["trial"] = trial.assumed(Patching.name, Patching.name, KUBELET, READY)
 
 
 def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, str]]:
@@ -72,7 +84,7 @@ def check_drain_again(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
         return
     yield from () if all(member.node.is_in_drain for member in members) else conditions.steps(run, have_held=True)
     forecast = planning.ask(run, planning.order(run, action, members, len(members)))["forecast"]
-    blocked = planning.blocked(run, action, forecast)
+    blocked = remedies.of_blocked(run, action, forecast)
     for member in members:
         member.trouble = Failed(blocked[member.name]) if member.name in blocked else None
         member.placeless = forecast["placeless"].get(member.name, [])
@@ -155,8 +167,8 @@ def release(run: Run) -> Iterator[Step]:
     inventory.list_objects(run, run.nodes)  # the API may be down; then the status names a node that is left cordoned
     members = [node for node in run.nodes if Patching.name in node.unverified]
     for node in run.nodes:
-        if (trial := node.notes["trial"]) and Patching.name in trial["changes"]:
-            trial["changes"][Patching.name] = "abandoned"
+        if (stored := node.notes["trial"]) and Patching.name in stored["changes"]:
+            stored["changes"][Patching.name] = "abandoned"
             inventory.save(run, node)
     inventory.find_controllers(run)
     yield from recheck.steps(run, [node for node in members if node.reports], 0, is_required=False)

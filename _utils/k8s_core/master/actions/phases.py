@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.actions import cni, credentials, gaps, node_work, registration, removal, rollback, update
+from k8s_core.master.actions import cni, credentials, gaps, node_work, preparation, registration, removal, rollback
 from k8s_core.master.actions.node_work import NodeWork
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
@@ -165,7 +165,7 @@ def plan(run: Run) -> Iterator[Step]:
     if not run.test:
         # A refused run begins to manage no new node, so that the operator can simply revert the pillar.
         managed = {*shares.managed(run.config["pki"])} if work.errors else ()
-        yield update.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
+        yield preparation.IssueNodeFiles(members=[node for node in work.machines if not work.errors or node.id in managed])
 
 
 @phase("Reconnect the nodes")
@@ -190,7 +190,7 @@ def prepare_machines(run: Run) -> Iterator[Step]:
     """Prepare all machines, so that each has its binaries before any kubelet restarts."""
     work = run.kept(NodeWork)
     names = {node.name for node in work.machines}
-    yield from node_work.prepare(run, [node for node in run.nodes if node.name in names], follows_pillar=True)
+    yield from preparation.steps(run, [node for node in run.nodes if node.name in names], follows_pillar=True)
     if run.nodes is not work.survey:  # only a new survey has the version of a runtime that was just installed
         work = run.keep(node_work.plan(run))
     if work.errors:

@@ -15,7 +15,7 @@ from k8s_core.master.nodes.wording import some
 from k8s_core.master.roll import announcing, cordons, debts, gate, loop, polling, preflight
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.types import Config
-from k8s_core.model.nodes import node_health, node_reports, trial
+from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.patch import Comparison
 from k8s_core.model.nodes.progress import NodeProgress
@@ -134,10 +134,7 @@ def _name_unrepeated(run: Run, progress: RebootProgress, plan: RebootPlan) -> It
 
 
 def _steps(run: Run, progress: RebootProgress, interrupted: list[str]) -> Iterator[Step]:
-    members, action = patching.machines(run, [*progress.nodes, *interrupted]), run.keep(patching.Patching(progress))
-    for node in (members[minion] for minion in interrupted if any(other.is_ready for other in run.nodes)):
-        if node.cordon == "formula" and not node.notes["trial"]:  # release 1.1 kept no baseline
-            node.notes["trial"] = trial.assumed(action.name, action.name, "kubelet", node_health.READY)
+    members, action = patching.machines(run, progress.nodes, interrupted), run.keep(patching.Patching(progress))
     plan = _plan(run, progress, members)
     yield from _name_unrepeated(run, progress, plan)
     run.keep(aside.AsideList(lambda run: _repetition(run, members.values())))

@@ -10,7 +10,7 @@ from k8s_core.master.minions import remote
 from k8s_core.master.nodes import handback, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, ignores, override, some
 from k8s_core.master.pki import eviction, shares
-from k8s_core.master.roll import announcing, conditions, cordons, debts, planning, preflight, recheck, stages, stopping
+from k8s_core.master.roll import announcing, conditions, cordons, debts, planning, preflight, recheck, remedies, stages, stopping
 from k8s_core.master.roll.action import Action, names
 from k8s_core.master.roll.state import Errors, Importance, Roll
 from k8s_core.master.roll.wave import pass_stages
@@ -121,7 +121,7 @@ def errors(run: Run, removals: Roll) -> Errors:
     found = preflight.screen(run, removals).errors
     if found or removals.importance is not Importance.ESSENTIAL:
         return found
-    return [*planning.blocked(run, removals.action, _forecast(run, removals, removals.members)).items()]
+    return [*remedies.of_blocked(run, removals.action, _forecast(run, removals, removals.members)).items()]
 
 
 def remove(run: Run, removals: Roll) -> Iterator[Step]:
@@ -145,7 +145,7 @@ def _remove(run: Run, removals: Roll, member: NodeProgress) -> Iterator[Step]:
         yield from debts.before_drain(run, [member.node])
         yield from conditions.steps(run)
     forecast = _forecast(run, removals, [member])
-    if blocked := planning.blocked(run, removals.action, forecast):
+    if blocked := remedies.of_blocked(run, removals.action, forecast):
         removals.set_aside(run, [member], blocked)
     elif run.test:
         yield from removals.action.preview(run, [member])

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from k8s_core.master.actions import credentials, node_work, update
+from k8s_core.master.actions import credentials, node_work, preparation, update
 from k8s_core.master.actions.update import KubeletUpdate
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step, phase, refusal, warning
@@ -39,8 +39,8 @@ def install_missing(run: Run) -> Iterator[Step]:
     run.stranded |= dict(preflight.screen(run, node_work.installation_roll(_missing(run))).all)
     if members := [change.node for change in _missing(run).changes.values()]:
         if not run.test:
-            yield update.IssueNodeFiles(members=members)
-        yield from node_work.prepare(run, members)
+            yield preparation.IssueNodeFiles(members=members)
+        yield from preparation.steps(run, members)
         yield from node_work.install(run, node_work.installation_roll(_missing(run)))
 
 

@@ -4,27 +4,21 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from k8s_core.errors import FormulaError
 from k8s_core.master.actions import registration
-from k8s_core.master.controllers.certificates import PkiStep
-from k8s_core.master.controllers.steps import known_pins
 from k8s_core.master.engine.step import Report, Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import aside, inventory, jobs, pod_network, prerequisites
+from k8s_core.master.nodes import inventory, jobs, pod_network, prerequisites
 from k8s_core.master.nodes.changes import KubeletChange, kills_containers
-from k8s_core.master.nodes.wording import by_reason, ignores, some
-from k8s_core.master.pki import material, shares
+from k8s_core.master.nodes.wording import ignores, some
+from k8s_core.master.pki import shares
 from k8s_core.master.roll import gate, stages
 from k8s_core.master.roll.action import CONTAINERS_KILLED, Action, WaveStage, names
 from k8s_core.master.state import node_notes
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import pins
-from k8s_core.model.config.schema import ARCHITECTURES
-from k8s_core.model.config.types import Download
 from k8s_core.model.nodes import displacement, handlers, node_files, node_health
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.displacement import Limits
-from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote, Target
+from k8s_core.model.nodes.inventory import Node, NodeKind, RollbackNote
 from k8s_core.model.nodes.node_reports import Update
 from k8s_core.model.nodes.progress import NodeProgress, Wave, outcome
 from k8s_core.model.runs.call import Call
@@ -274,60 +268,3 @@ def rolled_back(run: Run) -> dict[str, RollbackNote]:
         elif node.target and node.machine and (error := node.target.failure(node.machine)):
             result[node.name] = node_notes.empty()["rollback"] | {"change": node.target.digest, "error": error}
     return result
-
-
-@dataclass(frozen=True)
-class IssueNodeFiles(PkiStep):
-    """Writes each node's files to its host directory on the master. The node installs them when the roll reaches it."""
-
-    title: str = "Issue the files of the nodes"
-    members: Sequence[Node] = ()
-    listed = False
-
-    def execute(self, run: Run) -> Result:
-        pki, texts, addresses = run.config["pki"], dict[str, str](), {}
-        for node in self.members:
-            assert node.target and node.machine
-            # The manifest comes first: with it, the SLS `worker` leaves a node alone. A foreign runtime gets no passwords.
-            names = (node_schema.MANIFEST, *node.target.fingerprints(node.machine))
-            texts |= {f"{shares.share(pki, node.id)}/{name}": node.target.texts[name] for name in names}
-            addresses[node.id], node.has_files = node.target.node.addresses, True
-        changes = material.for_nodes(pki, addresses, texts)
-        pillar_cache.forget(run.transport.opts, addresses if changes else ())
-        return Result(changes={"files": len(changes)} if changes else {})
-
-
-@dataclass(frozen=True)
-class FetchBinaries(Step):
-    """Lets the nodes download and verify the programs that they lack."""
-
-    members: Sequence[Node]
-    part, activity, changes_machines = "nodes", "download", True
-
-    def execute(self, run: Run) -> Result:
-        groups: dict[object, list[Node]] = {}
-        for node in self.members:
-            groups.setdefault(node.machine and (node.pool, node.machine["arch"], *node.machine["downloads"]), []).append(node)
-        errors, used, known = dict[str, str](), list[Download](), known_pins(run)
-        for members in groups.values():
-            target, machine = members[0].target, members[0].machine
-            assert target and machine
-            rows = [pins.held(row, known) for row in target.downloads(machine["arch"]) if row["name"] in machine["downloads"]]
-            errors |= jobs.tell(
-                run, members, run.config["worker"]["install_timeout_s"], remote.node.fetch({machine["arch"]: rows})
-            )
-            used += rows
-        if aside.are_many(run, (run.nodes[name] for name in errors)):
-            raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
-        aside.add_unprepared(run, {name: f"it cannot download its programs: {error}" for name, error in errors.items()})
-        is_checked = all(row["checksum"] or row["sums"] or row["recorded"] for row in used)
-        message = f"It failed on {some(errors)}." if errors else "Their checksums are right." if is_checked else "Downloaded."
-        return Result(message)
-
-
-def forecast(target: Target) -> Iterator[str]:
-    """Yield what the pillar alone tells about the downloads of a new machine, which a dry run cannot survey."""
-    for rows in zip(*(target.downloads(arch) for arch in sorted({*ARCHITECTURES.values()})), strict=True):
-        # The machine's architecture is unknown, and the pillar needs pins only for that one.
-        if all(errors := [mirror.refusal(row) for row in rows]):
-            yield f"deploy will refuse this download: {errors[0]}"

@@ -21,6 +21,7 @@ from k8s_core.master.roll import (
     polling,
     preflight,
     recheck,
+    remedies,
     stopping,
     trials,
 )
@@ -61,7 +62,7 @@ def _preview(run: Run, roll: Roll) -> Iterator[Step]:
     if roll.having(NodeState.WAITING):
         plan = forecast(run, roll)
         yield announcing.announce(roll, plan)
-        roll.set_aside(run, roll.members, planning.blocked(run, roll.action, plan))
+        roll.set_aside(run, roll.members, remedies.of_blocked(run, roll.action, plan))
         for names in plan["waves"]:
             yield from roll.action.preview(run, [members[name] for name in names])
 
@@ -166,7 +167,7 @@ def _choose(run: Run, roll: Roll, candidates: Wave, outlook: Outlook) -> Wave:
     if postponed and all(members[name] in postponed for name in names) and len(candidates) < len(_waiting(roll)):
         return []
     if not names:
-        roll.set_aside(run, candidates, planning.blocked(run, roll.action, plan))
+        roll.set_aside(run, candidates, remedies.of_blocked(run, roll.action, plan))
     for member in (members[name] for name in names):
         member.is_canary = bool(roll.canaries[planning.pool(run, member.node)] or member.retry)
         member.placeless = plan["placeless"].get(member.name, [])

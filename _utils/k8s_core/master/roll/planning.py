@@ -10,7 +10,6 @@ from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import accepts_loss, ignores
-from k8s_core.master.roll import announcing
 from k8s_core.master.roll.action import Action
 from k8s_core.master.roll.state import Roll
 from k8s_core.model.config.derive import workers
@@ -21,7 +20,7 @@ from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.outlook import Outlook
 from k8s_core.model.nodes.progress import NodeProgress, NodeState, Wave
-from k8s_core.model.nodes.waves import LATE, MAX_MISSES, Candidate, Forecast, WaveOrder
+from k8s_core.model.nodes.waves import LATE, MAX_MISSES, Candidate, WaveOrder
 
 CONTROLLERS = ":controllers"  # stands for their pool, as a controller proves nothing about workers
 DRAIN_OVERRIDES: tuple[Override, ...] = ("drain", "unmanaged-pods", "last-worker")
@@ -123,14 +122,6 @@ def ask(run: Run, wanted: WaveOrder, changed: Collection[str] = (), is_whole: bo
                 raise
             run.warnings.append(f"The preview knows nothing of the workloads: {exc or 'the controllers lack this version'}")
     return outlook.of_cluster(ClusterState((), (), (), (), time.time()), wanted, ()) | {"gone": []}
-
-
-def blocked(run: Run, action: Action, forecast: Forecast) -> dict[str, str]:
-    """Return why the nodes that are in no wave cannot be drained."""
-    return {
-        name: announcing.reason(run, blockers, action.without_drain(run.nodes[name]))
-        for name, blockers in announcing.blocked(forecast).items()
-    }
 
 
 def _limits(run: Run, batch_size: int | str) -> Limits:
