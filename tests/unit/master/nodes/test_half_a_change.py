@@ -166,6 +166,17 @@ def test_progress_of_release_1_3_reboots_no_machine_twice_and_says_what_is_not_k
     assert ("c1: not patched again" in trace.text) is not if_required
 
 
+def test_node_at_which_release_1_1_ended_passes_a_gate_before_it_is_uncordoned(cluster):
+    data = {"selection": {"nodes": ["w1"], "sls": [SLS], "if_required": False}, "nodes": ["w1"], "boot_ids": {"w1": "x"}}
+    stored = {"kind": "reboot", "title": "reboot", "command": f"{REBOOT} nodes=w1 sls={SLS}", "data": data}
+    (cluster.state / operations.FILE).write_text(json.dumps({"operations": [stored]}))
+    cluster.machines["w1"].kubelet.cordon = "formula"
+    trace = reboot(cluster, nodes=("w1",))
+    assert (trace.errors, cluster.machines["w1"].boots, cluster.machines["w1"].kubelet.cordon) == ([], 0, "")
+    changes = [result.changes["w1"] for result in trace.runs[0].results if "w1" in result.changes]
+    assert changes == ["checked", "uncordoned"]
+
+
 # -- the journal
 
 
