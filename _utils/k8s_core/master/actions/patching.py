@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from k8s_core.master.actions.reboot import ApplyOwn, CheckRestartable, MarkDone, Reboot, Settle
 from k8s_core.master.actions.reboot_progress import RebootProgress
 from k8s_core.master.controllers.steps import CheckHealth, options
-from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.engine.step import Bookkeeping, Report, Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
 from k8s_core.master.nodes.wording import some, subject
@@ -47,15 +47,14 @@ def requiring(run: Run, members: Sequence[Node]) -> tuple[set[str], dict[str, st
     """Return the minions that are to be rebooted, and by node why some cannot tell. In a preview, those count as due."""
     asked = [node for node in members if run.request.reboot.if_required and not node.is_unsynced]
     replies = jobs.read(run, asked, jobs.QUESTION_S, remote.node.needs_reboot(), bool)
-    return {
-        node.minion for node in members if replies.results.get(node.name, True)
-    }, {} if run.request.is_preview else replies.errors
+    due = {node.minion for node in members if replies.results.get(node.name, True)}
+    return due, {} if run.request.is_preview else replies.errors
 
 
 def record_debts(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
     """Record the debts before the SLS. The drain would not count the pods that the SLS has broken, nor would the gate."""
     if run.request.reboot.sls and (members := [member for member in wave if member.node.serves]):
-        yield debts.RecordDebts(f"Count the ready pods of {names(members)}", members)
+        yield Bookkeeping(f"Count the ready pods of {names(members)}", lambda run: debts.record(run, members), about="drain")
 
 
 def apply_sls(run: Run, action: Action, wave: Wave) -> Iterator[Step]:

@@ -141,12 +141,11 @@ class Reboot(RebootStep):
         began, minions = time.monotonic(), [minion for minion in self.machines if self.progress[minion].boot_id]
         stayed, lost = self.await_boots(run, minions) if minions else ([], {})
         troubles = dict.fromkeys(stayed, "did not reboot. See `journalctl -u kubernetes-reboot` there.") | troubles
-        if (controller := self.machines[0]) in run.config["controllers"] and (lost or troubles):
-            raise (
-                _wait_for(run, lost)
-                if lost
-                else FormulaError(f"{controller} {troubles[controller]} Its components were started again.")
-            )
+        if (controller := self.machines[0]) in run.config["controllers"]:
+            if lost:
+                raise _wait_for(run, lost)
+            if troubles:
+                raise FormulaError(f"{controller} {troubles[controller]} Its components were started again.")
         for member in self.wave:
             if (minion := member.node.minion) in lost:
                 member.report(outcome(f"it {lost[minion]}"))

@@ -33,10 +33,6 @@ def _leaving(run: Run) -> list[Node]:
     return [node for node in run.nodes.of(NodeKind.LEAVING) if node not in untouched]
 
 
-def _undeclared(run: Run) -> list[str]:
-    return [node.id for node in _leaving(run)]
-
-
 def confirmed(run: Run) -> list[Node]:
     """Return the nodes whose removal the operator has confirmed."""
     request = run.request
@@ -48,7 +44,7 @@ def confirmed(run: Run) -> list[Node]:
 def argument_errors(run: Run) -> Iterator[str]:
     """Yield why the operator's confirmation does not fit the pillar."""
     config, leaving, declared = run.config, [node.id for node in confirmed(run)], workers.declared(run.config)
-    undeclared = [*dict.fromkeys([*departure.missing(run), *_undeclared(run)])]
+    undeclared = [*dict.fromkeys([*departure.missing(run), *(node.id for node in _leaving(run))])]
     if {*(matches := globs.expand(run.request.remove, undeclared))} != {*run.request.remove}:
         yield f"remove: takes no globs, as the names confirm the removal.\n  To remove the matches: {_command(run, matches)}"
         return

@@ -79,12 +79,8 @@ class AnnounceWaves(Step):
 @contextlib.contextmanager
 def of_wave(run: Run, roll: Roll, names: list[str]) -> Iterator[None]:
     """Say which wave begins and how long the rest may take, and record the wave."""
-    action, number, left, recent = (
-        roll.action.name,
-        len(roll.waves) + 1,
-        _waves_left(roll, len(names)),
-        roll.waves[-RECENT_WAVES:],
-    )
+    action, number = roll.action.name, len(roll.waves) + 1
+    left, recent = _waves_left(roll, len(names)), roll.waves[-RECENT_WAVES:]
     seconds = statistics.median(wave["seconds"] for wave in recent) * left if recent else 0
     if recent or left > 1:
         title = f"{action[0].upper()}{action[1:]}, wave {number} of {number - 1 + left}"

@@ -42,6 +42,11 @@ def _forget_settled(run: Run, node: Node, present: Mapping[str, Debt]) -> None:
             inventory.save(run, node)
 
 
+def record(run: Run, wave: Wave) -> None:
+    """Store the debts of nodes ahead of their drain."""
+    store(run, wave, jobs.ask(run, remote.api.debts_of([member.name for member in wave])))
+
+
 def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
     """
     Yield the step that waits for all debts.
@@ -94,18 +99,6 @@ def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iter
 
 def _shortfalls(run: Run, owed: dict[str, Debt]) -> dict[str, Shortfall]:
     return jobs.ask(run, remote.api.shortfalls(owed)) if owed else {}
-
-
-@dataclass(frozen=True)
-class RecordDebts(Step):
-    """Stores the debts of nodes ahead of their drain."""
-
-    wave: Wave
-    part, listed = "drain", False
-
-    def execute(self, run: Run) -> Result:
-        store(run, self.wave, jobs.ask(run, remote.api.debts_of([member.name for member in self.wave])))
-        return Result()
 
 
 @dataclass(frozen=True)

@@ -91,12 +91,10 @@ def _symptoms(run: Run, roll: Roll, outlook: Outlook) -> dict[str, Symptoms]:
         return {}
     numbers = [member.wave for member in changed]
     ends, is_over = (min(numbers), max(numbers)), not roll.having(NodeState.WAITING)
-    asked = [member for member in changed if is_over or member.wave in ends]
-    notable = {*outlook["nodes"], *outlook["failing"], *(member.name for member in asked)}
+    asked = [member.node for member in changed if is_over or member.wave in ends]
+    notable = {*outlook["nodes"], *outlook["failing"], *(node.name for node in asked)}
     members = {member.name: member for member in changed if member.name in notable}
-    return symptoms.find(
-        run, members, [member.node for member in asked], len(changed), outlook["failing"], roll.action.can_revert
-    )
+    return symptoms.find(run, members, asked, len(changed), outlook["failing"], roll.action.can_revert)
 
 
 @dataclass(frozen=True)

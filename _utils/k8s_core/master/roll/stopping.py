@@ -64,10 +64,8 @@ def report_however_it_ends(run: Run, roll: Roll) -> None:
 
 def for_troubles(run: Run, roll: Roll) -> Iterator[Step]:
     """Yield the step that stops the roll if the nodes that were set aside make it pointless to go on."""
-    members, title = (
-        [member for member in roll.having(NodeState.SET_ASIDE) if not member.was_down],
-        f"Stop the {roll.action.name}",
-    )
+    members = [member for member in roll.having(NodeState.SET_ASIDE) if not member.was_down]
+    title = f"Stop the {roll.action.name}"
     if not (members and roll.is_required):
         return
     if roll.importance is Importance.ESSENTIAL:
