@@ -69,7 +69,7 @@ def test_idle_kube_proxy_is_rolled_back(cluster):
 def test_killed_run_does_not_take_its_damage_for_the_baseline(cluster):
     before = started(cluster)
     cluster.pillar(BAD_IMAGE)
-    signalled(cluster, ["k8s_rollout.deploy"], after="kubelet on worker-1: after", signal="KILL")
+    signalled(cluster, ["k8s_rollout.deploy"], after="worker-1 works as before: after", signal="KILL")
     overrides = json.dumps({"spec": {"nodeName": "worker-1", "terminationGracePeriodSeconds": 0}})
     cluster.kubectl("run", "stuck", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
     try:

@@ -13,6 +13,7 @@ from k8s_core.master.nodes.wording import by_reason, subject
 from k8s_core.master.roll import cordons, debts, gate, trials
 from k8s_core.master.roll.action import Action, WaveStep, names
 from k8s_core.master.roll.drain import Drain
+from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.nodes import node_gate
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, RollbackState, Wave
@@ -192,6 +193,7 @@ def fail(run: Run, member: NodeProgress, failure: Failure) -> None:
     pods = member.trial["baseline"]["pods"]
     workloads = {pods[key]["workload"] or key for key in failure.verdict.lost if key in pods}
     failure.subjects = workloads | failure.verdict.losses.keys() - {node_gate.PODS}
+    failure.subjects |= {KUBELET} if failure.is_reported_by_node else set()
     for key in (*failure.verdict.killed, *failure.after_rollback.killed):
         pods.pop(key, None)
     trials.record(run, member, f"{failure.reason.rstrip('.')}.")

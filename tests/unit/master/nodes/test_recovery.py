@@ -147,16 +147,34 @@ def test_cordon_that_stays_is_named(cluster):
     assert ("It stays cordoned." in reboot(cluster, sls=("site.boot.no-logs",)).errors[0][0], cordoned(cluster)) == (True, ["w1"])
 
 
+@pytest.mark.parametrize("returns_at_once", [False, True], ids=["late again", "at the restart"])
+def test_sound_nodes_are_rolled_back_once_the_failure_has_returned_on_the_same_node(cluster, monkeypatch, returns_at_once):
+    def update(self, name, *arguments, update=Nodes.update, **keywords):
+        attempts.append(name)
+        self.kubelet(name).fails = returns_at_once and attempts.count(name) == 2
+        return update(self, name, *arguments, **keywords)
+
+    attempts, shows = [], Nodes.shows
+    monkeypatch.setattr(Nodes, "shows", lambda self, name, harm: name == "w1" and shows(self, name, harm))
+    monkeypatch.setattr(Nodes, "update", update)
+    cluster.update_s = 15
+    configure(cluster, harm="dies-later")
+    trace = cluster.run("deploy")
+    assert (trace.outcome, attempts.count("w1"), attempts[-1], having(cluster, "dies-later")) == (Outcome.FAILED, 2, "w1", [])
+    assert len(attempts) > 3 and "rolled back, too" in trace.errors[0][0]
+
+
 def test_node_whose_second_attempt_never_comes_is_named(cluster):
     cluster.update_s = 35
     configure(cluster, harm="dies-later")
     assert ("w2: rolled back after a failure" in cluster.run("deploy").errors[0][0], having(cluster, "dies-later")) == (True, [])
 
 
-def test_run_that_was_stopped_while_it_watched_a_second_attempt_is_resumed_with_that_watch(cluster):
+@pytest.mark.parametrize("step", ["Pause", "RecordFailure"], ids=["in the watch", "before the second attempt"])
+def test_resumed_run_goes_on_with_the_second_attempt_of_a_late_failure(cluster, step):
     cluster.update_s = 35
     configure(cluster, harm="dies-later")
-    cluster.run("deploy", Interruption("stop", "Pause"))
+    cluster.run("deploy", Interruption("stop", step))
     cluster.update_s = 1
     trace = cluster.run("deploy", batch_size=8)
     assert (trace.outcome, max(map(len, batches(trace)), default=1)) == (Outcome.FAILED, 1)
