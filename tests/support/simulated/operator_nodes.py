@@ -8,6 +8,7 @@ failing pod keeps another node from getting a patch, a reboot or its certificate
 
 import contextlib
 import copy
+import dataclasses
 import functools
 import re
 
@@ -116,6 +117,8 @@ class NodeOperator(Operator):
     def run(self, workflow, interruption=None, ignore=(), **arguments):
         cluster, before = self.cluster, self._working()
         crashing = [name for name, machine in cluster.machines.items() if machine.kubelet.is_crashing]
+        if "reboot" in arguments and "agents" in cluster.workloads.by_name:  # unlike the other pods that stay, these take time
+            arguments["reboot"] = dataclasses.replace(arguments["reboot"], timeout_s=120)
         trace = super().run(workflow, interruption, ignore, **arguments)
         self._check_waves(trace)
         # Pods may stay on a node if the operator asks for that, or is told that its kubelet cannot end them.
