@@ -138,6 +138,9 @@ class Transport:
                 elif job in probes and tag == f"salt/job/{job}/ret/{minion}":
                     running = isinstance(data.get("return"), dict) and data["return"]
                     waits[minion] = _Wait() if running else replace(waits[minion], denials=waits[minion].denials + 1)
+                elif tag == f"salt/minion/{minion}/start":  # after a boot, it has most likely missed the job
+                    waits[minion] = _Wait(denials=1)
+                    probes.add(self._publish([minion], "saltutil.find_job", [jids[minion]], {}))
                 elif tag in self._listeners and isinstance(data.get("data"), dict):
                     self._listeners[tag](data["data"])
                     waits[minion] = _Wait()

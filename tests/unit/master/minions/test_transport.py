@@ -166,6 +166,14 @@ def test_missed_call_is_published_again(salt, transport):
     assert salt.published() == [("test.ping", ["a", "b"]), ("test.ping", ["b"])]
 
 
+@pytest.mark.parametrize(("misses", "jobs", "seconds"), [(1, 2, 5), (0, 1, 3)], ids=["missed it", "runs it"])
+def test_minion_that_starts_is_asked_at_once_whether_it_has_the_job(salt, transport, misses, jobs, seconds):
+    salt.minions = {"a": salt.working(3, misses=misses)}
+    salt.send("salt/minion/a/start", {"id": "a"}, after_s=2)
+    assert transport.call(["a"], "test.sleep") == {"a": "done"}
+    assert (len(salt.published()), salt.now) == (jobs, pytest.approx(seconds, abs=0.9))
+
+
 def test_call_is_repeated_only_once(salt, transport):
     salt.minions = {"a": salt.working(misses=99)}
     assert transport.call(["a"], "test.ping") == {}
