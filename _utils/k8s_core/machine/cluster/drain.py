@@ -184,6 +184,7 @@ class _Floors:
         self._selectors: dict[str, list[Object]] = {}
         self._volumes: dict[str, list[Object]] = {}
         self._has_budget = functools.cache(self._is_covered)
+        self._unproven_successor = functools.cache(self._find_unproven_successor)
         self._exhausted: set[tuple[str, str]] = set()  # workload and node
         self._culprits: dict[tuple[str, str], tuple[str, bool]] = {}  # by workload and node
 
@@ -193,7 +194,9 @@ class _Floors:
         if not debts.is_owed(pod):
             return True
         is_paced = node not in self._unpaced
-        if self._has_outgrown_debt(pod) or (is_paced and self._would_not_return(pod)):
+        if self._has_outgrown_debt(pod):
+            return False
+        if is_paced and (self._would_not_return(pod) or self._unproven_successor(key, node)):
             return False
         if self._has_budget(key):
             return True
@@ -215,6 +218,8 @@ class _Floors:
     def _culprit(self, pod: Object) -> tuple[str, bool]:
         """Name the pod for which this one waits, and tell whether their workload depends on its pods on this node."""
         key = drain.replica_of(pod)
+        if successor := self._unproven_successor(key, pod["spec"]["nodeName"]):
+            return f"{drain.name_of(successor)} on {successor['spec']['nodeName']} has only just started", True
         counts, siblings = self._count(pod), self._workloads.pods(key)
         if counts.ready < counts.wanted:
             culprit = debts.describe(key, debts.lack(siblings, counts.wanted))
@@ -226,6 +231,9 @@ class _Floors:
             culprit = f"In the same budget, {debts.cause(siblings)}"
         here = sum(1 for own in siblings if debts.serves(own) and own["spec"]["nodeName"] == pod["spec"]["nodeName"])
         return culprit, not drain.survives(counts, here)
+
+    def _find_unproven_successor(self, key: str, name: str) -> drain.Pod | None:
+        return floor.unproven_successor(name, self._workloads.pods(key), self._now)
 
     def _has_outgrown_debt(self, pod: Object) -> bool:
         """

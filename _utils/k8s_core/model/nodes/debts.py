@@ -17,7 +17,7 @@ from k8s_core.model.util import clock
 
 Object = Mapping[str, Any]
 
-FIRST_START_S, AFTER_CRASH_S = 5, 30  # for which a container without a readiness probe has to run
+FIRST_START_S, AFTER_CRASH_S = 5, 30  # for which a container has to run before its pod's readiness is trusted
 
 
 class Owner(TypedDict):
@@ -69,10 +69,8 @@ def serves(pod: Pod) -> bool:
 
 
 def pays(pod: Pod, now: float) -> bool:
-    """Tell whether a pod helps to settle a debt. Without a readiness probe, one that keeps crashing is ready for a moment."""
-    if not serves(pod) or any("readinessProbe" in container for container in pod["spec"]["containers"]):
-        return serves(pod)
-    return all(_has_proved_itself(container, now) for container in pod["status"].get("containerStatuses") or ())
+    """Tell whether a pod helps to settle a debt. One that keeps crashing may be ready for a moment, even with a probe."""
+    return serves(pod) and all(_has_proved_itself(container, now) for container in pod["status"].get("containerStatuses") or ())
 
 
 def _has_proved_itself(container: Object, now: float) -> bool:

@@ -68,6 +68,12 @@ def waits_only_for(name: str, pod: Pod, volumes: Sequence[Mapping[str, Any]], no
     return [other for other in cordoned if displacement.admits(other, nodes[other], constraint)] == [name]
 
 
+def unproven_successor(name: str, pods: Sequence[Pod], now: float) -> Pod | None:
+    """Return a ready pod outside a node if all such pods have only just started. They may yet crash."""
+    others = [pod for pod in pods if debts.serves(pod) and pod["spec"]["nodeName"] != name]
+    return None if any(debts.pays(pod, now) for pod in others) else next(iter(others), None)
+
+
 def ordinal(pod: Pod) -> tuple[int, str]:
     """Return the key that sorts the members of a StatefulSet by their numbers."""
     return len(pod["metadata"]["name"]), pod["metadata"]["name"]

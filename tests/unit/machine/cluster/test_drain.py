@@ -274,6 +274,21 @@ def test_drain_waits_only_for_a_sibling_that_may_come(api, begin, failure, count
     assert len(api.evict("w1")) == count
 
 
+@pytest.mark.parametrize("has_budget", [True, False], ids=["budget", "floor"])
+@pytest.mark.parametrize(
+    ("places", "running_s", "restarts", "is_held"),
+    [("w1 w2", 1, 0, True), ("w1 w2", 10, 0, False), ("w1 w2", 10, 3, True), ("w1 w2", 60, 3, False), ("w1 w2 w3", 1, 3, False)],
+)
+def test_last_sound_pod_stays_while_the_other_may_be_between_two_crashes(api, has_budget, places, running_s, restarts, is_held):
+    api.deployment(places.split())
+    api.budgets = [objects.budget("web-a", allowed=1)] if has_budget else []
+    api.replace("web-a-1", "w2", is_ready=True, restarts=restarts)
+    running = {"running": {"startedAt": clock.timestamp(time.time() - running_s)}}
+    api.pods["web-a-1"]["status"]["containerStatuses"][0]["state"] = running
+    (left,) = api.left("w1")
+    assert (left["cause"] == "paced", "shop/web-a-1" in left["culprit"], left["is_vital"]) == (is_held, is_held, is_held)
+
+
 def test_time_does_not_excuse_the_failing_replacement_of_this_drain(api):
     api.deployment(["w1", "w1"])
     api.begin("w1")
@@ -449,7 +464,7 @@ def test_replicas_of_a_custom_resource_that_do_not_count_its_pods_settle_nothing
 
 @pytest.mark.parametrize(
     ("running_s", "restarts", "has_probe", "is_open"),
-    [(1, 0, False, True), (10, 0, False, False), (10, 3, False, True), (60, 3, False, False), (1, 3, True, False)],
+    [(1, 0, False, True), (10, 0, False, False), (10, 3, False, True), (60, 3, False, False), (1, 3, True, True)],
 )
 def test_pod_that_is_ready_only_between_its_crashes_settles_nothing(api, running_s, restarts, has_probe, is_open):
     api.workload("db", ["w1", "w2", "w3"])
