@@ -144,9 +144,10 @@ def _plan(run: Run, roll: Roll, candidates: Wave) -> Generator[Step, None, Outlo
     changed = [member.name for member in stopping.changed(run, roll)]
     if roll.planned is None and candidates:
         waiting = roll.having(NodeState.WAITING)
-        outlook = planning.ask(run, planning.order_of(run, roll, waiting), changed, is_whole=True)
+        returning = [member.name for member in candidates if member.node.is_in_drain]  # before any other node is drained
+        outlook = planning.ask(run, planning.order_of(run, roll, waiting) | {"returning": returning}, changed, is_whole=True)
         yield announcing.announce(roll, outlook["forecast"])
-        if len(candidates) == len(waiting):
+        if len(candidates) == len(waiting) and not returning:
             return outlook
     order = planning.order_of(run, roll, candidates)
     return planning.ask(run, order | {"reads_pods": order["reads_pods"] or not candidates}, changed)
