@@ -7,7 +7,7 @@ import pytest
 from kclab import addons, worker
 
 from tests.support import TIMEOUT_S
-from tests.support.nodes import busy, firewall, webhook
+from tests.support.nodes import busy, database, firewall, webhook
 from tests.support.nodes.kubelets import objects, pids
 from tests.support.nodes.two_workers import (
     WORKERS,
@@ -213,3 +213,13 @@ def test_replica_of_coredns_on_a_broken_node_is_no_fault_of_the_other_nodes(clus
         assert [problems(cluster) for _ in range(12)] == [{(name, "NodeForwardingOff")}] * 12
     finally:
         shell(cluster, name, "sysctl -w net.ipv4.ip_forward=1")
+
+
+def test_patch_that_takes_a_database_down_reaches_one_node(cluster):
+    """This is the short form of a test in test_bare_workloads.py. It is here because CI has this cluster anyway."""
+    cluster.pillar(database.SHORT_WAIT)
+    run(cluster, "deploy")
+    with database.running(cluster, needs_first=True):
+        database.assert_bad_patch_stops_at_the_first_node(cluster)
+        database.assert_corrected_patch_reaches_all(cluster)
+    assert problems(cluster) == set()
