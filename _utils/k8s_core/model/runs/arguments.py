@@ -375,8 +375,8 @@ def refuse_stray_words(command: str, parsers: Mapping[str, Parser], typed: Typed
     error = f"{first}: a space ends this list, but a word follows it. Put any other argument before {first}=, or give its name."
     if not all(_is_name(word) for words in split.values() for word in words if word):
         raise ConfigError([f"{error} In a list, use commas without spaces."])
-    line = " ".join(_corrected(name, words, parsers.get(name)) for name, words in groups)
-    raise ConfigError([f"{error} In a list, use commas without spaces: salt-run {command} {line}"])
+    arguments = [shlex.quote(command), *(_corrected(name, words, parsers.get(name)) for name, words in groups)]
+    raise ConfigError([f"{error} In a list, use commas without spaces: salt-run {' '.join(arguments)}"])
 
 
 def _corrected(name: str, words: Sequence[str], parser: Parser | None) -> str:

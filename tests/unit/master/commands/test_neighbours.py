@@ -73,7 +73,7 @@ def test_machine_moves_to_the_first_cluster_and_back(old, new):
     for source, target in ((new, old), (old, new)):
         source.declare(workers={"w1": None})
         target.declare(workers={"w1": address("w1")})
-        assert (source.run("deploy", remove=["w1"]).errors, target.run("deploy").errors) == ([], [])
+        assert (source.run("deploy", remove=["w1"], ignore=["last-worker"]).errors, target.run("deploy").errors) == ([], [])
         assert [shares.managed(cluster.config["pki"]) for cluster in (source, target)] == [[], ["w1"]]
         assert (old.directory / "hosts/w1").resolve() == target.directory / "hosts/w1"
 
