@@ -155,6 +155,8 @@ class NodeOperator(Operator):
         if command.startswith("ssh"):  # it restarts a minion
             for name, machine in self.cluster.machines.items():
                 machine.responds |= f"@{address(name)} " in command
+        if command.startswith("kubectl get pods"):  # the operator watches a pod start
+            self.cluster.wait(60)
         if "describe node" in command and BY_HAND in command:  # it shows that the worker has missed a rotation
             self._join_by_hand(BY_HAND)
         return [] if command.startswith(("kubectl", "ssh")) else super()._follow(command.replace(".plan", ".deploy"))
