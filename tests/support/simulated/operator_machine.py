@@ -112,6 +112,7 @@ def parse(command):
         values["token"] = values.pop("confirm", None)
     if workflow == "reboot":
         lists = {name: tuple(filter(None, values.pop(name, "").split(","))) for name in ("nodes", "sls")}
+        values.pop("timeout_s", None)
         values["reboot"] = RebootArguments(**lists, if_required=values.pop("if_required", False), timeout_s=0)
     if positional:
         name = {"evict": "evict", "abandon": "operation", "rotate_ca": "authority"}[workflow]

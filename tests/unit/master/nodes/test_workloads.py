@@ -157,6 +157,7 @@ def test_deleted_workload_is_owed_nothing(cluster):
 
 @pytest.mark.parametrize("second", [reboot, deploy])
 @pytest.mark.parametrize("first", [reboot, deploy])
+@pytest.mark.slow
 def test_no_command_drains_while_an_earlier_one_owes_a_pod(cluster, first, second):
     db = database(cluster, start_s=3 * 86400)
     assert first(cluster).outcome is Outcome.FAILED
@@ -264,6 +265,7 @@ def test_budget_replaces_the_floor(cluster):
 
 
 @OWNERS
+@pytest.mark.slow
 def test_degraded_database_keeps_its_majority_and_holds_up_no_other_node(cluster, owner):
     db = database(cluster, owner, failing={2: NEVER})
     cluster.wait(3600)
@@ -282,6 +284,7 @@ def test_database_that_can_spare_another_member_is_drained(large):
 
 
 @pytest.mark.parametrize("min_available", [1, None])
+@pytest.mark.slow
 def test_stuck_drain_names_the_pod_that_crashes_and_advises_no_override(cluster, min_available):
     """The replacement lands on the patched node, and crashes there."""
     cluster.machines["w3"].kubelet.cordon = "operator"
