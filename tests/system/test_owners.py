@@ -12,6 +12,7 @@ from tests.support.loopback_api import API
 PODS = "/api/v1/namespaces/default/pods"
 TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "main", "image": "pause"}]}}
 READY = {"conditions": [{"type": "Ready", "status": "True"}]}
+ORDERED = Wish(3, True, is_ordered=True)
 SCALE = {"scale": {"specReplicasPath": ".spec.instances", "statusReplicasPath": ".status.instances"}}
 
 
@@ -50,7 +51,7 @@ def patch(client, path, document):
 @pytest.mark.parametrize(
     ("version", "kind", "spec", "expected"),
     [
-        ("apps/v1", "StatefulSet", {"replicas": 3, "selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}, Wish(3, True)),
+        ("apps/v1", "StatefulSet", {"replicas": 3, "selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}, ORDERED),
         ("apps/v1", "Deployment", {"replicas": 0, "selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}, Wish(0, True)),
         ("example.com/v1", "Database", {"instances": 5}, Wish(5, True)),
         ("example.com/v1", "Database", {}, Wish()),
@@ -67,14 +68,21 @@ def test_wish_is_read_from_an_owner_of_any_kind(client, version, kind, spec, exp
     assert Owners(client).wish("default", chain) == Wish(0, True)
 
 
-def test_reference_with_a_former_version_is_followed_and_an_unknown_kind_is_not_taken_for_deleted(client):
+def test_reference_with_a_former_version_is_followed_and_an_owner_is_gone_with_its_kind(client):
     def wish(version, kind="Database", name="old"):
         return Owners(client).wish("default", [{"apiVersion": version, "kind": kind, "name": name}]).pods
 
     create(client, "example.com/v1", "Database", "old", {"instances": 2})
     assert wish("example.com/v1beta1") == 2
-    assert [wish("other.example.com/v1"), wish("example.com/v1", "Other"), wish("v2"), wish("a b/v1")] == [None] * 4
+    assert [wish("other.example.com/v1"), wish("example.com/v1", "Other")] == [0, 0]
     assert not wish("example.com/v1", name="old?x y")
+
+
+@pytest.mark.parametrize(("version", "kind"), [("other.example.com/v1", "Database"), ("v2", "Database"), ("a b/v1", "Database")])
+def test_owner_of_a_kind_that_was_never_served_has_no_wish_that_could_settle_a_debt(client, version, kind):
+    references = [{"apiVersion": version, "kind": kind, "name": "db", "controller": True}]
+    owners = Owners(client)
+    assert owners.wish("default", owners.chain({"metadata": {"namespace": "default", "ownerReferences": references}})) == Wish()
 
 
 def test_drain_takes_one_member_of_a_custom_resource_and_owes_it(client, monkeypatch):
