@@ -51,11 +51,11 @@ class Minions:
         self._shutting_down, self._lock, self._jobs = set(), threading.RLock(), []
         self._controller, home = Minion(directory), HOMES[API]
         machine = kubelets.controller
-        api = {"name": API, "address": machine.address, "port": PORT, "home": f"{machine.root}{home}", "stands_for": home}
-        self._controller.fake(pillar.api_server, lambda job: job.bind(api))
+        self._api = {"name": API, "address": machine.address, "port": PORT, "home": f"{machine.root}{home}", "stands_for": home}
 
     def run(self, request):
         """Run a workflow, and print its lines. Return its record, and the text with which it ends."""
+        self._controller.fake(pillar.api_server, lambda job: job.bind(self._api))  # a fake of the core ends with each test
         cluster, workflow = self.cluster, WORKFLOWS[request.workflow]
         reporter = Reporter(time.strftime("%Y%m%d%H%M%S"), workflow.noun, request, print, print)
         self._threads = concurrent.futures.ThreadPoolExecutor(THREADS, initializer=enter, initargs=[self.kubelets.api.lab.netns])
