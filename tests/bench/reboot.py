@@ -17,7 +17,7 @@ from tests.support.nodes import four_workers, webhook
 from tests.support.nodes.cluster import Cluster
 from tests.support.nodes.four_workers import WORKERS
 
-TARGET = 1.5
+TARGET = 1.4
 WAIT = f"--timeout={TIMEOUT_S}s"
 FIRMWARE = "/etc/systemd/system/sysinit.target.d/firmware.conf", "/etc/systemd/system/firmware.service"
 
