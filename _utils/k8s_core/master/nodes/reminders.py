@@ -1,6 +1,5 @@
 """This module reports what earlier runs have left undone, from the notes on the nodes. The status shows it."""
 
-import functools
 import shlex
 import time
 from collections.abc import Iterator, Sequence
@@ -12,7 +11,6 @@ from k8s_core.master.nodes import aside
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Finding, RunnerCall
 from k8s_core.model.nodes import debts
-from k8s_core.model.nodes.debts import Debt
 from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.inventory import AsideNote, Node, NodeKind
 from k8s_core.model.runs.operation import OperationKind
@@ -22,7 +20,7 @@ NAMING = ("nodes", "remove")  # the arguments that name nodes
 
 def of_debts(run: Run, controller: str) -> Iterator[tuple[str, Finding]]:
     """Yield a finding for each workload that has not recovered from a drain. The controller is asked only if there are debts."""
-    owed = functools.reduce(debts.merged, (node.notes["debts"] for node in run.nodes if node.notes["debts"]), dict[str, Debt]())
+    owed = debts.combined(node.notes["debts"] for node in run.nodes if node.notes["debts"])
     if not owed:
         return
     replies = run.transport.ask([controller], remote.api.shortfalls(owed), give_up=run.deadline(run.request.timeout_s).is_over)

@@ -4,7 +4,6 @@ This module waits until the workloads that a drain has taken pods from are whole
 The debts are in the notes of the drained node, so they outlast any interruption, and hold up the drains of every command.
 """
 
-import functools
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
@@ -29,7 +28,7 @@ def store(run: Run, wave: Wave, owed: Mapping[str, Mapping[str, Debt]]) -> None:
         merged = debts.merged(member.node.notes["debts"], owed[member.name])
         member.node.notes["debts"] = {key: debt for key, debt in merged.items() if key not in member.placeless}
         inventory.save(run, member.node)
-    present = functools.reduce(debts.merged, owed.values(), dict[str, Debt]())
+    present = debts.combined(owed.values())
     for node in _cordoned(run, but=[member.node for member in wave]):
         _forget_settled(run, node, present)
 
@@ -84,7 +83,7 @@ def waited_for(run: Run, members: Iterable[Node]) -> list[Node]:
 
 def of_nodes(members: Iterable[Node]) -> dict[str, Debt]:
     """Return the debts of these nodes in one."""
-    return functools.reduce(debts.merged, (node.notes["debts"] for node in members), dict[str, Debt]())
+    return debts.combined(node.notes["debts"] for node in members)
 
 
 def _cordoned(run: Run, but: Collection[Node] = ()) -> list[Node]:

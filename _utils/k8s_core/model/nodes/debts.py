@@ -6,7 +6,8 @@ the workload's owner. Time never does. If the owner names no number, a pod that 
 """
 
 import collections
-from collections.abc import Collection, Mapping, Sequence
+import functools
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.model.nodes import drain, node_gate
@@ -197,6 +198,11 @@ def merged(earlier: Mapping[str, Debt], later: Mapping[str, Debt]) -> dict[str, 
     """Return both sets of debts in one. A later drain must not take what an earlier one has cost for the normal state."""
     higher = {key: debt for key, debt in earlier.items() if key not in later or debt["ready"] > later[key]["ready"]}
     return {**later, **higher}
+
+
+def combined(sets: Iterable[Mapping[str, Debt]]) -> dict[str, Debt]:
+    """Return any number of sets of debts in one, merged in the order given."""
+    return functools.reduce(merged, sets, dict[str, Debt]())
 
 
 def of_baseline(baseline: Baseline) -> dict[str, Debt]:
