@@ -608,6 +608,7 @@ class Nodes:
         ready, cause = self.readiness(_, ())[WORKLOAD]["ready"], self.unscheduled(_, ())[WORKLOAD]
         short = {key: debt["ready"] for key, debt in owed.items() if key == WORKLOAD and ready < debt["ready"]}
         facts = {"ready": ready, "hosts": {"elsewhere": ready}, "is_waiting": True, "cause": cause}
+        facts |= {"unready_on": [], "crashing_on": []}
         own = {key: facts | {"needed": needed} for key, needed in short.items()}
         return own | self._really(evictions.shortfalls, {key: debt for key, debt in owed.items() if key != WORKLOAD})
 

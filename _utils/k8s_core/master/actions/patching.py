@@ -18,7 +18,7 @@ from k8s_core.model.nodes import trial
 from k8s_core.model.nodes.check import Failed
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.nodes.node_health import READY
-from k8s_core.model.nodes.progress import NodeProgress, Wave
+from k8s_core.model.nodes.progress import NodeProgress, NodeState, Wave
 from k8s_core.model.runs.result import Outcome, Result
 
 
@@ -108,6 +108,7 @@ class Patching(Action):
     """Applies the operator's SLS to machines, and then reboots those whose reboot is due."""
 
     progress: RebootProgress
+    repeated: Wave = ()  # the nodes that have got an older version of the SLS
     name = "reboot"
     stages = (
         stages.record_baseline,
@@ -122,6 +123,9 @@ class Patching(Action):
         record_done,
     )
     begins_with_controllers = True
+
+    def outdated(self) -> Wave:
+        return [member for member in self.repeated if member.state is NodeState.WAITING]
 
     def is_proof(self, member: NodeProgress) -> bool:
         return super().is_proof(member) and member.drain == "yes"  # a patch may do its harm only at the boot

@@ -134,8 +134,10 @@ def _name_unrepeated(run: Run, progress: RebootProgress, plan: RebootPlan) -> It
 
 
 def _steps(run: Run, progress: RebootProgress, interrupted: list[str]) -> Iterator[Step]:
-    members, action = patching.machines(run, progress.nodes, interrupted), run.keep(patching.Patching(progress))
+    members = patching.machines(run, progress.nodes, interrupted)
     plan = _plan(run, progress, members)
+    repeated = [member for member in plan.waiting if member.node.minion in plan.comparison.outdated]
+    action = run.keep(patching.Patching(progress, repeated))
     yield from _name_unrepeated(run, progress, plan)
     run.keep(aside.AsideList(lambda run: _repetition(run, members.values())))
     if run.request.confirm:  # the question has the list, too

@@ -45,6 +45,10 @@ class Action:
         """Tell whether a node has rolled this change back, so that it is the first to try it again."""
         return False
 
+    def outdated(self) -> Wave:
+        """Return the nodes that wait for their wave with an older version of the change. The new one may cure their pods."""
+        return ()
+
     def can_hurt_pods(self, member: NodeProgress) -> bool:
         """Tell whether the change may take running pods down, so that it has to wait for the site's conditions."""
         return member.is_in_service or member.drain != "no"

@@ -11,13 +11,16 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import inventory, jobs
-from k8s_core.master.nodes.wording import accepts_loss, leave_out, override, some
+from k8s_core.master.nodes.wording import accepts_loss, leave_out, override, some, subject
 from k8s_core.master.roll import polling
+from k8s_core.master.roll.planning import Rank
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.nodes import debts
 from k8s_core.model.nodes.debts import Debt, Shortfall
+from k8s_core.model.nodes.drain import WorkloadKey
 from k8s_core.model.nodes.inventory import Node
 from k8s_core.model.nodes.progress import Wave
+from k8s_core.model.nodes.waves import LATE
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.system.waiting import Deadline
 
@@ -46,7 +49,7 @@ def record(run: Run, wave: Wave) -> None:
     store(run, wave, jobs.ask(run, remote.api.debts_of([member.name for member in wave])))
 
 
-def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
+def before_drain(run: Run, members: Collection[Node], outdated: Wave = ()) -> Iterator[Step]:
     """
     Yield the step that waits for all debts.
 
@@ -54,10 +57,10 @@ def before_drain(run: Run, members: Collection[Node]) -> Iterator[Step]:
     """
     are_debtors = all(node.notes["debts"] for node in members)
     own = {key for node in members for key in node.notes["debts"]}
-    return _steps(run, run.nodes, {*own, *of_nodes(_cordoned(run))} if are_debtors else ())
+    return _steps(run, run.nodes, {*own, *of_nodes(_cordoned(run))} if are_debtors else (), outdated)
 
 
-def after_drain(run: Run, members: Collection[Node]) -> Iterator[polling.ClusterWait]:
+def after_drain(run: Run, members: Collection[Node], outdated: Wave = ()) -> Iterator[polling.ClusterWait]:
     """
     Yield the step that waits for the debts of these nodes, as far as they do not depend on another cordoned node.
 
@@ -65,7 +68,7 @@ def after_drain(run: Run, members: Collection[Node]) -> Iterator[polling.Cluster
     """
     own = of_nodes(members)
     others = [debt for node in _cordoned(run, but=members) for debt in node.notes["debts"].items()]
-    return _steps(run, members, {key for key, debt in others if key in own and debt["ready"] <= own[key]["ready"]})
+    return _steps(run, members, {key for key, debt in others if key in own and debt["ready"] <= own[key]["ready"]}, outdated)
 
 
 def remaining(run: Run) -> Iterator[Step]:
@@ -90,10 +93,10 @@ def _cordoned(run: Run, but: Collection[Node] = ()) -> list[Node]:
     return [node for node in run.nodes if node.notes["debts"] and node.is_in_drain and node not in but]
 
 
-def _steps(run: Run, members: Iterable[Node], excluded: Collection[str]) -> Iterator[polling.ClusterWait]:
+def _steps(run: Run, members: Iterable[Node], excluded: Collection[str], outdated: Wave) -> Iterator[polling.ClusterWait]:
     owed = {node: {*node.notes["debts"]} - {*excluded} for node in members if node.notes["debts"] and not node.is_skipped}
     if owed := {node: keys for node, keys in owed.items() if keys and not run.request.is_preview}:
-        yield AwaitWorkloads(f"Wait for the workloads of {some(node.name for node in owed)}", owed)
+        yield AwaitWorkloads(f"Wait for the workloads of {some(node.name for node in owed)}", owed, outdated)
 
 
 def _shortfalls(run: Run, owed: dict[str, Debt]) -> dict[str, Shortfall]:
@@ -102,9 +105,14 @@ def _shortfalls(run: Run, owed: dict[str, Debt]) -> dict[str, Shortfall]:
 
 @dataclass(frozen=True)
 class AwaitWorkloads(polling.ClusterWait):
-    """Waits until debts are settled. A timeout fails the run, and settles nothing."""
+    """
+    Waits until debts are settled. A timeout fails the run, and settles nothing.
+
+    If a pod is stuck on a node that is about to get a corrected change, that node shares the debt, and goes next instead.
+    """
 
     owed: Mapping[Node, Collection[str]]  # the keys of the workloads, by the node that has their debts
+    outdated: Wave  # as ``Action.outdated`` returns them
     part, changes_machines = "drain", True
 
     @property
@@ -122,16 +130,34 @@ class AwaitWorkloads(polling.ClusterWait):
         def pending() -> list[str]:
             nonlocal short
             short = _shortfalls(run, awaited)
-            return [f"{some(self._debtors([key]))}: {debts.describe(key, own).rstrip('.')}." for key, own in short.items()]
+            return [self._describe(key, own) for key, own in short.items() if not self._outdated_among(own["crashing_on"])]
 
-        lines = polling.wait(run, pending, Deadline(run.config["worker"]["drain_timeout_s"]))
+        polling.wait(run, pending, Deadline(run.config["worker"]["drain_timeout_s"]))
         for node, keys in self.owed.items():
             settled = keys if accepts_loss(run, node) else {*keys} - short.keys()
             node.notes["debts"] = {key: debt for key, debt in node.notes["debts"].items() if key not in settled}
             inventory.save(run, node)
-        if lines:
-            return Result("\n".join([*lines, self._advice(run, short)]), Outcome.FAILED, concerns=self.concerns)
-        return Result("They are as ready as before.")
+        if stuck := {key: own for key, own in short.items() if not self._outdated_among(own["unready_on"])}:
+            lines = [self._describe(key, own) for key, own in stuck.items()]
+            return Result("\n".join([*lines, self._advice(run, stuck)]), Outcome.FAILED, concerns=self.concerns)
+        for key, own in short.items():
+            self._share(run, key, awaited[key], own)
+        return Result("Some wait for the corrected change." if short else "They are as ready as before.")
+
+    def _outdated_among(self, names: Collection[str]) -> Wave:
+        return [member for member in self.outdated if member.name in names and member.rank < LATE]
+
+    def _share(self, run: Run, key: str, debt: Debt, short: Shortfall) -> None:
+        """Give a debt to the outdated nodes on which its pods are stuck, so that they go next."""
+        members = self._outdated_among(short["unready_on"])
+        for member in members:
+            member.node.notes["debts"], member.rank = debts.merged(member.node.notes["debts"], {key: debt}), Rank.UNFINISHED
+            inventory.save(run, member.node)
+        opening = subject([member.name for member in members], "has", "have")
+        run.say(f"{self._describe(key, short)} {opening} the older version of the change, so the correction goes there next.")
+
+    def _describe(self, key: str, short: Shortfall) -> str:
+        return f"{some(self._debtors([key]))}: {debts.describe(key, short).rstrip('.')}."
 
     def _debtors(self, keys: Collection[str]) -> list[str]:
         return [node.name for node, own in self.owed.items() if any(key in own for key in keys)]
@@ -147,4 +173,5 @@ class AwaitWorkloads(polling.ClusterWait):
             advice.append(leave_out(run, broken))
         elif all(debts.ready_elsewhere(own, names) > 1 for own in short.values()):
             advice.append(override(run, "workloads", names))
-        return f"{' '.join(filter(None, advice))}\n  Next: kubectl get pods --all-namespaces -o wide"
+        namespace = WorkloadKey.parse(next(iter(short))).namespace
+        return f"{' '.join(filter(None, advice))}\n  Next: kubectl get pods --namespace {namespace} -o wide"

@@ -88,10 +88,16 @@ def _waves(run: Run, roll: Roll) -> Iterator[Step]:
         candidates = planning.upcoming(run, roll)
         if not (yield from _clear_suspects(run, roll, suspects, candidates)):
             return
-        yield from _await_cluster(run, roll, candidates)
+        if draining := [member.node for member in candidates if member.drain != "no"]:
+            yield from debts.before_drain(run, draining, roll.action.outdated())
+        if roll.action.outdated() and planning.upcoming(run, roll) != candidates:  # one of those now has a debt
+            continue
+        if any(roll.action.can_hurt_pods(member) and not member.node.is_in_drain for member in candidates):
+            yield from conditions.steps(run)
         outlook = yield from _plan(run, roll, candidates)
         if (yield from lookback.steps(run, roll, outlook)):
-            candidates = planning.upcoming(run, roll)
+            if planning.upcoming(run, roll) != candidates:
+                continue
             outlook = yield from _plan(run, roll, candidates)
         if not candidates:
             break
@@ -129,14 +135,6 @@ def _clear_suspects(run: Run, roll: Roll, suspects: list[Node], candidates: Wave
 
 def _waiting(roll: Roll) -> list[Node]:
     return [member.node for member in roll.having(NodeState.WAITING)]
-
-
-def _await_cluster(run: Run, roll: Roll, candidates: Wave) -> Iterator[Step]:
-    """Wait for the pods of earlier drains and for the site's conditions, if the next wave can hurt pods."""
-    if draining := [member.node for member in candidates if member.drain != "no"]:
-        yield from debts.before_drain(run, draining)
-    if any(roll.action.can_hurt_pods(member) and not member.node.is_in_drain for member in candidates):
-        yield from conditions.steps(run)
 
 
 def _plan(run: Run, roll: Roll, candidates: Wave) -> Generator[Step, None, Outlook]:

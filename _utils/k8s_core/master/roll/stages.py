@@ -60,7 +60,8 @@ def uncordon(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
 
 
 def await_workloads(run: Run, action: Action, wave: Wave) -> Iterator[Step]:
-    return debts.after_drain(run, [member.node for member in wave if member.is_drained or member.drain == "yes"])
+    drained = [member.node for member in wave if member.is_drained or member.drain == "yes"]
+    return debts.after_drain(run, drained, action.outdated())
 
 
 PASS_GATE = (check_node, check_daemon_sets, keep_change)

@@ -60,6 +60,8 @@ class Shortfall(TypedDict):
     ready: int
     needed: int
     hosts: dict[str, int]  # its ready pods, by node
+    unready_on: list[str]  # the nodes of its other pods
+    crashing_on: list[str]  # those of these nodes on which such a pod has had to restart
     is_waiting: bool  # an owed pod is missing, or has no node
     cause: str
 
@@ -125,8 +127,21 @@ def shortfall(debt: Debt, wish: Wish, pods: Sequence[Pod], now: float) -> Shortf
 def lack(pods: Sequence[Pod], count: int) -> Shortfall:
     """Compare the pods of a workload with the number that it should have ready."""
     hosts = dict(collections.Counter(pod["spec"]["nodeName"] for pod in pods if serves(pod)))
-    placed = sum(1 for pod in pods if pod["spec"].get("nodeName") and not drain.is_leaving(pod))
-    return {"ready": sum(hosts.values()), "needed": count, "hosts": hosts, "is_waiting": placed < count, "cause": cause(pods)}
+    placed = [pod for pod in pods if pod["spec"].get("nodeName") and not drain.is_leaving(pod)]
+    unready = [pod for pod in placed if not serves(pod)]
+    return {
+        "ready": sum(hosts.values()),
+        "needed": count,
+        "hosts": hosts,
+        "unready_on": sorted({pod["spec"]["nodeName"] for pod in unready}),
+        "crashing_on": sorted({pod["spec"]["nodeName"] for pod in unready if _has_restarted(pod)}),
+        "is_waiting": len(placed) < count,
+        "cause": cause(pods),
+    }
+
+
+def _has_restarted(pod: Pod) -> bool:
+    return any(container.get("restartCount") for container in pod["status"].get("containerStatuses") or ())
 
 
 def ready_elsewhere(short: Shortfall, nodes: Collection[str]) -> int:

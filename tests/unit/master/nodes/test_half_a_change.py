@@ -13,7 +13,7 @@ from k8s_core.model.runs.result import Outcome
 from tests.support import objects
 from tests.support.simulated.kubelets import WORKERS, of_kubelets, problems
 from tests.support.simulated.simulated_nodes import Nodes
-from tests.support.simulated.simulated_workloads import NO_VOLUMES, STATEFUL_SET, Workload
+from tests.support.simulated.simulated_workloads import CRASHES, DEPLOYMENT, NO_VOLUMES, STATEFUL_SET, Workload
 from tests.support.simulated.simulation import Interruption
 
 SLS, CORRECTED = "site.patches", "site.corrected"
@@ -133,6 +133,25 @@ def test_node_that_a_patch_has_broken_gets_the_correction_first_and_has_to_work_
     assert (reboot(cluster).outcome, patched) == (Outcome.FAILED, ["w2"])
     cluster.sls_versions[SLS] = CORRECTED
     assert (reboot(cluster).errors, patched[1], of_machines(cluster, "patch_version")) == ([], "w2", [CORRECTED] * 6)
+
+
+@pytest.mark.parametrize("harm", [CRASHES, NO_VOLUMES])
+@pytest.mark.parametrize("is_cured", [True, False], ids=["good correction", "bad correction"])
+def test_correction_reaches_the_node_on_which_a_pod_from_another_is_stuck(cluster, monkeypatch, harm, is_cured):
+    def patch(self, name, sls):
+        own = self.kubelet(name)
+        own.damage, own.latent = "", "" if sls == CORRECTED and is_cured else harm
+
+    monkeypatch.setattr(Nodes, "patch", patch)
+    stop_at(cluster, "w2", nodes=("w*",))
+    web = cluster.workloads.add(Workload("web", DEPLOYMENT, ["w3", "w4"], fails_with=harm), cluster.now())
+    assert "on w1 is not ready" in reboot(cluster, nodes=("w*",)).text
+    cluster.sls_versions[SLS] = CORRECTED
+    trace = reboot(cluster, nodes=("w*",))
+    assert "w1 has the older version of the change, so the correction goes there next" in " ".join(trace.said)
+    assert (trace.outcome, web.ready, web.lowest) == ((Outcome.OK, 2, 1) if is_cured else (Outcome.FAILED, 1, 1))
+    assert cluster.machines["w4"].patches == is_cured
+    assert of_machines(cluster, "patch_version")[2:] == [CORRECTED] * 4 or not is_cured
 
 
 @pytest.mark.parametrize("failing", ["w1", "w2"], ids=["the only one that has it", "one of several"])
