@@ -95,6 +95,7 @@ test_pod_error = offer_with(_running, test_pod.refusal)
 delete_test_pods = offer_with(_running, test_pod.delete)
 dns_service = offer_with(_running, probes.dns)
 restricted = offer_with(_running, policies.restricted)
+isolated = offer_with(_running, policies.isolated)
 
 # Add-ons
 daemon_sets = offer_with(_running, manifest_files.progress)

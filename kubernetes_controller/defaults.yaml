@@ -584,6 +584,156 @@ worker:
       mkdir -p /etc/cni/net.d /run/flannel/leases
       sed "s|\"[$]MTU\"|$mtu|; s|\"[$]RANGES\"|[$ranges]|" /etc/kubernetes/flanneld.conflist >/etc/cni/net.d/.flanneld
       mv /etc/cni/net.d/.flanneld /etc/cni/net.d/10-flanneld.conflist
+    # The files of kube-router reach only the nodes that enforce NetworkPolicies.
+    kube-router.service: |
+      [Unit]
+      Description=kube-router, which enforces NetworkPolicies
+      After=kubelet.service kube-router-guard.service
+      StartLimitIntervalSec=0
+
+      [Service]
+      ExecStart=kube-router --run-router=false --run-service-proxy=false --enable-cni=false --health-port=0 \
+        --disable-source-dest-check=false --kubeconfig=/etc/kubernetes/kube-router.kubeconfig --hostname-override={id}
+      ExecStartPost=/bin/sh /etc/kubernetes/kube-router.sh await
+      CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
+      NoNewPrivileges=yes
+      Restart=always
+      RestartSec=2
+      TimeoutStopSec=5
+
+      [Install]
+      WantedBy=multi-user.target
+    kube-router-guard.service: |
+      [Unit]
+      Description=Holds new pods until kube-router has their rules, and restores the rules after a reload of the firewall
+      StartLimitIntervalSec=0
+
+      [Service]
+      ExecStartPre=/bin/sh /etc/kubernetes/kube-router.sh prepare
+      ExecStart=/bin/sh /etc/kubernetes/kube-router.sh guard
+      Restart=always
+      RestartSec=2
+
+      [Install]
+      WantedBy=multi-user.target
+    kube-router.sh: |
+      #!/bin/sh
+      # Closes the gaps in which kube-router has no rules. What a policy allows is decided by kube-router alone.
+      . /etc/kubernetes/kube-router.env
+      hold='inet kube-router-hold'
+
+      is_hooked() {
+        for program in $PROGRAMS; do
+          $program --wait --list-rules FORWARD | grep -q KUBE-ROUTER-FORWARD || return 1
+        done
+      }
+
+      forwarding_rules() {
+        for program in $PROGRAMS; do $program --wait --list-rules KUBE-ROUTER-FORWARD 2>/dev/null; done
+      }
+
+      # Each sync ends the chain with this rule.
+      is_synced() {
+        is_hooked && [ "$(forwarding_rules | grep -c -e '-j ACCEPT$')" -ge "$(echo "$PROGRAMS" | wc -w)" ]
+      }
+
+      # The kubelet publishes a pod's address only after its postStart hooks, which may need the network. So a hold expires.
+      create_table() {
+        nft -f - <<END
+      add table $hold
+      add set $hold Ingress4 { type ipv4_addr; timeout 15s; }
+      add set $hold Ingress6 { type ipv6_addr; timeout 15s; }
+      add set $hold Egress4 { type ipv4_addr; timeout 15s; }
+      add set $hold Egress6 { type ipv6_addr; timeout 15s; }
+      add chain $hold forward { type filter hook forward priority -1; }
+      add chain $hold input { type filter hook input priority -1; }
+      add chain $hold held
+      flush table $hold
+      add rule $hold forward ct state new meta l4proto != { icmp, ipv6-icmp } jump held
+      add rule $hold input ct state new meta l4proto != { icmp, ipv6-icmp } jump held
+      add rule $hold held ip daddr @Ingress4 drop
+      add rule $hold held ip6 daddr @Ingress6 drop
+      add rule $hold held ip saddr @Egress4 drop
+      add rule $hold held ip6 saddr @Egress6 drop
+      # The pods that it may reach would refuse it until their nodes know it, too. A lookup would be repeated only after 5 s.
+      add rule $hold held ip saddr @Ingress4 th dport != 53 drop
+      add rule $hold held ip6 saddr @Ingress6 th dport != 53 drop
+      END
+      }
+
+      element() { # VERB DIRECTION ADDRESS
+        case $3 in *:*) family=6 ;; *) family=4 ;; esac
+        nft "$1 element $hold $2$family { $3 }"
+      }
+
+      refuse() {
+        printf '{"cniVersion": "0.4.0", "code": 11, "msg": "%s"}\n' "$1"
+        exit 1
+      }
+
+      # The runtime runs this in the place of host-local. A pod that a policy may isolate is held from its first packet on.
+      assign_addresses() {
+        export PATH="$PATH:$CNI_PATH"
+        [ "$CNI_COMMAND" = ADD ] || exec host-local
+        tries=0
+        until systemctl is-active --quiet kube-router && is_hooked; do
+          [ $((tries += 1)) -le 40 ] || refuse 'kube-router does not run, so no NetworkPolicy would apply to this pod'
+          sleep 0.5
+        done </dev/null
+        result=$(host-local) || { echo "$result"; exit 1; }
+        namespace=$(echo "$CNI_ARGS" | sed -n 's/.*K8S_POD_NAMESPACE=\([a-z0-9-]*\).*/\1/p')
+        policies=$(cd /etc/kubernetes && curl -q --fail --silent --max-time 3 --noproxy '*' --globoff --cacert ca.crt \
+          --cert kube-router.crt --key kube-router.key "$SERVER/apis/networking.k8s.io/v1/namespaces/$namespace/networkpolicies") ||
+          policies='"Ingress" "Egress"'
+        for direction in $(echo "$policies" | grep -oE '"(In|E)gress"' | tr -d '"' | sort -u); do
+          for own in $(echo "$result" | grep -oE '"address": *"[0-9a-f.:]+' | sed 's/.*"//'); do
+            element add "$direction" "$own" || refuse 'kube-router-guard does not run, so this pod cannot be held'
+          done
+        done
+        echo "$result"
+      }
+
+      release() { # ADDRESS...
+        rules=$(forwarding_rules)
+        for own; do
+          case $rules in *" -s $own/"*) element delete Ingress "$own"; element delete Egress "$own" ;; esac
+        done 2>/dev/null
+      }
+
+      guard() {
+        while :; do
+          if ! table=$(nft "list table $hold" 2>/dev/null); then
+            echo 'The nftables ruleset was flushed. Restarting the programs whose rules it had.'
+            create_table || exit
+            for unit in kube-router flanneld kube-proxy; do systemctl try-restart --no-block $unit; done
+          elif ! is_hooked && systemctl is-active --quiet kube-router; then
+            echo 'The rules of kube-router are gone. Restarting it.'
+            systemctl try-restart --no-block kube-router
+          fi
+          case $table in
+            *expires*) release $(echo "$table" | grep -oE '[0-9a-f.:]+ expires' | cut -d' ' -f1 | sort -u); sleep 0.2 ;;
+            *) sleep 1 ;;
+          esac
+        done
+      }
+
+      prepare() {
+        for directory in /opt/cni/bin /usr/lib/cni /usr/libexec/cni; do
+          if [ $directory = /opt/cni/bin ] || grep -rqs "^[^#]*$directory" /etc/containerd/config.toml /etc/crio; then
+            install -D -m 0755 "$0" $directory/.kube-router-ipam && mv $directory/.kube-router-ipam $directory/kube-router-ipam || exit
+          fi
+        done
+        create_table
+      }
+
+      await() {
+        until is_synced; do kill -0 "$MAINPID" && sleep 0.2 || exit; done
+      }
+
+      case $1 in
+        prepare | guard | await) "$1" ;;
+        *) assign_addresses ;;
+      esac
 
 # Any controller that finds one of these objects missing or different applies it. The controller authenticates with its API
 # server's front proxy certificate.

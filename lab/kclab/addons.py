@@ -1,6 +1,7 @@
-"""Put flanneld and CoreDNS into the lab's cache: downloaded from their releases, or built from their Go modules."""
+"""Put flanneld, kube-router and CoreDNS into the lab's cache: downloaded from their releases, or built from their Go modules."""
 
 import functools
+import hashlib
 import json
 import re
 import shutil
@@ -13,10 +14,18 @@ from .binaries import ARCH
 from .shell import say
 
 FLANNEL, PREVIOUS_FLANNEL, COREDNS = "0.28.11", "0.28.10", "1.14.7"
+ROUTER = "2.12.1"
+ROUTER_ARCHIVE = f"kube-router_{ROUTER}_linux_{ARCH}.tar.gz"
 SITE = "https://github.com/{}/releases/download"
 FLANNELD = f"flanneld-{ARCH}"
 # One needs a module that not every module proxy serves, and the other a C compiler.
 BACKENDS_LEFT_OUT = ("tencentvpc", "udp")
+# Its router and its service proxy, whose libraries for BGP and AWS take most of a full build.
+ROUTER_LEFT_OUT = (
+    "pkg/cmd/kube-router.go",
+    r'\t"\S+/pkg/controllers/(proxy|routing)"\n|\tn[sr]c(?: := \w+\.\w+\{\}|\.Cleanup\(\))\n'
+    r"|\n\tif kr\.Config\.Run(Router|ServiceProxy) \{\n(?s:.*?)\n\t\}\n",
+)
 # Most of a full build goes into the plugins for cloud providers.
 PLUGINS = (
     "acl", "any", "autopath", "bind", "bufsize", "cache", "cancel", "debug", "errors", "file", "forward", "header", "health",
@@ -28,6 +37,14 @@ PLUGINS = (
 def flanneld(release=FLANNEL) -> Path:
     """Return the path of a release's flanneld in the mirror, which has the layout of Flannel's releases below ``flannel``."""
     return _once(binaries.default_cache().absolute() / f"mirror/flannel/v{release}", _get_flanneld, release) / FLANNELD
+
+
+def kube_router() -> Path:
+    """Return the path of kube-router's archive in the mirror, which has the layout of its releases below ``kube-router``."""
+    directory = _once(binaries.default_cache().absolute() / f"mirror/kube-router/v{ROUTER}", _get_kube_router, ROUTER)
+    if not (sums := directory / "checksums.txt").exists():
+        sums.write_text(f"{hashlib.sha256((directory / ROUTER_ARCHIVE).read_bytes()).hexdigest()}  {ROUTER_ARCHIVE}\n")
+    return directory / ROUTER_ARCHIVE
 
 
 def coredns() -> Path:
@@ -56,8 +73,29 @@ def _get_flanneld(release, work):
         say(f"{url} cannot be reached ({exc}): building flanneld from its Go module")
         module = "github.com/flannel-io/flannel"
         unwanted = rf"/pkg/backend/({'|'.join(BACKENDS_LEFT_OUT)})"
-        return _build(module, release, work / FLANNELD, ("main.go", unwanted), f"-X {module}/pkg/version.Version=v{release}")
+        return _build(
+            module,
+            release,
+            work / FLANNELD,
+            ("main.go", _imports(module, unwanted)),
+            f"-X {module}/pkg/version.Version=v{release}",
+        )
     return binaries._download(url, work / FLANNELD, {})  # Flannel publishes no checksums
+
+
+def _get_kube_router(release, work):
+    base = f"{SITE.format('cloudnativelabs/kube-router')}/v{release}"
+    try:
+        sums = {"SHA256SUMS": binaries._read(f"{base}/checksums.txt")}
+    except binaries.Unreachable as exc:
+        say(f"{base} cannot be reached ({exc}): building kube-router from its Go module")
+        module = "github.com/cloudnativelabs/kube-router/v2"
+        flags = f"-X {module}/pkg/version.Version={release}"
+        program = _build(module, release, work / "kube-router", ROUTER_LEFT_OUT, flags, "./cmd/kube-router")
+        with tarfile.open(work / ROUTER_ARCHIVE, "w:gz", compresslevel=1) as tar:
+            tar.add(program, program.name)
+        return work / ROUTER_ARCHIVE
+    return binaries._download(f"{base}/{ROUTER_ARCHIVE}", work / ROUTER_ARCHIVE, sums)
 
 
 def _get_coredns(release, work):
@@ -68,16 +106,22 @@ def _get_coredns(release, work):
     except binaries.Unreachable as exc:
         say(f"{url} cannot be reached ({exc}): building CoreDNS from its Go module")
         unwanted = rf'/plugin/(?!({"|".join(PLUGINS)})")\w+'
-        return _build("github.com/coredns/coredns", release, target, ("core/plugin/zplugin.go", unwanted))
+        module = "github.com/coredns/coredns"
+        return _build(module, release, target, ("core/plugin/zplugin.go", _imports(module, unwanted)))
     with tarfile.open(binaries._download(url, work / url.rpartition("/")[2], sums)) as tar:
         target.write_bytes(tar.extractfile("coredns").read())
     target.chmod(0o755)
     return target
 
 
-def _build(module, release, target, left_out, flags=""):
+def _imports(module, packages):
+    """Return the pattern of the imports that only register some of a module's packages."""
+    return rf'\t_ "{re.escape(module)}{packages}"\n'
+
+
+def _build(module, release, target, left_out, flags="", package="."):
     """
-    Build the program of a module. ``left_out`` is one of its files, and a pattern for the imports that this file loses.
+    Build the program of a module. ``left_out`` is one of its files, and a pattern for the lines that this file loses.
 
     Each library that Kubernetes has, too, is taken in Kubernetes' version. So Go's cache already has most of the program.
     """
@@ -86,7 +130,7 @@ def _build(module, release, target, left_out, flags=""):
     fetched = json.loads(go(["mod", "download", "-json", f"{module}@v{release}"], work, f"fetching {module}"))["Dir"]
     shutil.copytree(fetched, source, copy_function=shutil.copyfile)
     path, unwanted = source / left_out[0], left_out[1]
-    path.write_text(re.sub(rf'\t_ "{re.escape(module)}{unwanted}"\n', "", path.read_text()))
+    path.write_text(re.sub(unwanted, "", path.read_text()))
 
     binaries._kubernetes_module(go, master.RELEASE, work)
     required = json.loads(go(["mod", "edit", "-json"], work, "reading go.mod"))["Require"]
@@ -96,4 +140,4 @@ def _build(module, release, target, left_out, flags=""):
     edits = [f"-exclude={name}@{version}" for name, version in sorted(asked) if shared.get(name, version) != version]
     edits += [f"-require={name}@{version}" for name, version in shared.items() if name in dict(asked)]
     go(["mod", "edit", *edits], source, "writing go.mod")
-    return binaries._compile(go, ".", target, release, source, flags)
+    return binaries._compile(go, package, target, release, source, flags)

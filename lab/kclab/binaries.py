@@ -331,7 +331,7 @@ def _compile(go, package, target, version, module, flags=""):
     question = {"kubectl": ["version", "--client"], **dict.fromkeys(("etcdctl", "etcdutl", "kube-bench"), ["version"])}
     question["kubeadm"] = ["version", "--output=short"]
     answer = run([target, *question.get(target.name, ["--version"])], stdout=subprocess.PIPE, stderr=subprocess.STDOUT).stdout
-    if not {version, f"v{version}"} & set(re.split(r"[\s-]+", answer)):
+    if not {version, f"v{version}"} & set(re.split(r"[\s,-]+", answer)):
         raise LabError(f"{target.name} was built as {version} but says {answer.strip()!r}.")
     return target
 

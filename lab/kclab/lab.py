@@ -352,6 +352,7 @@ class Lab:
         mirror = binaries.ensure(kubernetes=releases, etcd=[master.ETCD_RELEASE], workers=releases if workers else ())
         if workers:
             addons.flanneld()
+            addons.kube_router()
         return mirror
 
     def boot_with_mirror(self, count=None, workers=None, disk=None, kubelets=None):

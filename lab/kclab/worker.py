@@ -14,7 +14,7 @@ from .cgroup import Cgroup
 from .node import Node
 from .shell import run, say
 
-PACKAGES = ("containerd", "containernetworking-plugins")  # that the formula installs
+PACKAGES = ("containerd", "containernetworking-plugins", "ipset")  # that the formula installs
 POD_IMAGE = "lab.local/busybox:1"  # it sleeps where it is given no command
 COREDNS_IMAGE = "lab.local/coredns:1"
 STATE = ("containerd", "kubelet", "cni")  # below /var/lib: no overlay can be the upper layer of another
@@ -23,6 +23,7 @@ IMAGES, CACHED_IMAGES = "/usr/lib/pod-images", f"pods/busybox-and-coredns-{addon
 # The file capability cap_net_bind_service=+ep, as the kernel stores it.
 MAY_BIND = struct.pack("<5I", 0x02000001, 1 << 10, 0, 0, 0).decode()
 FLANNEL_MIRROR = f"{master.MIRROR}/flannel"
+ROUTER_MIRROR = f"{master.MIRROR}/kube-router"
 POD_NETWORK = Path(__file__).with_name("pod-network.yaml")
 FILES = {
     "etc/systemd/system/containerd.service.d/lab.conf": f"""\
@@ -92,7 +93,8 @@ def declare(lab, ipv6=False, flannel=True, coredns=True):
     settings = {"on_controllers": bool(lab.record.get("kubelets")), "containerd": runtime}
     declared = {"workers": workers, "worker": settings}
     if flannel:
-        declared |= {"flannel": {"managed": True, "mirror": FLANNEL_MIRROR}, "binaries": {"checksums": flannel_pin()}}
+        declared["flannel"] = {"managed": True, "mirror": FLANNEL_MIRROR, "kube_router": {"mirror": ROUTER_MIRROR}}
+        declared["binaries"] = {"checksums": flannel_pin() | router_pin()}
     if coredns:
         # Nodes know no DNS server, and CoreDNS needs one to forward to. Nothing answers there.
         declared["coredns"] = {"managed": True, "image": COREDNS_IMAGE, "forwarders": [network.GATEWAY]}
@@ -102,6 +104,11 @@ def declare(lab, ipv6=False, flannel=True, coredns=True):
 def flannel_pin(release=addons.FLANNEL):
     """Return the entry of ``binaries:checksums`` for the mirror's flanneld of a release."""
     return {f"flanneld-{release}.{binaries.ARCH}": hashlib.sha256(addons.flanneld(release).read_bytes()).hexdigest()}
+
+
+def router_pin():
+    """Return the entry of ``binaries:checksums`` for the mirror's kube-router."""
+    return {addons.ROUTER_ARCHIVE: hashlib.sha256(addons.kube_router().read_bytes()).hexdigest()}
 
 
 def connect(lab):

@@ -24,6 +24,7 @@ def main() -> None:
             binaries.ensure(kubernetes=[release], etcd=[master.ETCD_RELEASE], workers=[release])
         binaries.ensure(kubeadm=[master.RELEASE])
         addons.flanneld()  # after Kubernetes, whose libraries it shares; so does CoreDNS, in the images of pods
+        addons.kube_router()
         worker.ensure(base.result())
         if "--long" in sys.argv[1:]:
             binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD])

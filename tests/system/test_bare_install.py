@@ -92,7 +92,7 @@ def adapt_to_lab(site, *layers):
             "containerd": {"plugins": {"io.containerd.grpc.v1.cri": worker.CONTAINERD}},
             "files": yaml.safe_load(lab_master.PILLAR.format(controllers=""))["kubernetes_controller"]["worker"]["files"],
         },
-        "flannel": {"mirror": worker.FLANNEL_MIRROR},
+        "flannel": {"mirror": worker.FLANNEL_MIRROR, "kube_router": {"mirror": worker.ROUTER_MIRROR}},
         "coredns": {"image": worker.COREDNS_IMAGE},
     }
     site.master.write("/srv/pillar/offline.sls", yaml.safe_dump({"kubernetes_controller": merge(offline, UNREHEARSED, *layers)}))

@@ -94,7 +94,7 @@ def test_settings_and_taints_that_push_pods_out_are_refused(cluster):
 
 def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     shell(cluster, "worker-1", "echo damaged >/var/lib/kubelet/cpu_manager_state; systemctl restart kubelet")
-    shell(cluster, "worker-2", "nft flush ruleset")
+    shell(cluster, "worker-2", "nft delete table ip kube-proxy; nft delete table ip flannel-ipv4")
     try:
         expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing"), ("worker-2", "FlannelDown")}
         cluster.wait_for("the status", lambda: problems(cluster) == expected)

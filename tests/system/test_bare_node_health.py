@@ -3,7 +3,6 @@
 import json
 import re
 import shlex
-from operator import itemgetter
 
 import pytest
 from kclab import worker
@@ -96,12 +95,8 @@ def test_flushed_firewall_is_fixed_by_the_suggested_commands(cluster):
         cluster.wait_for("the hostPort", lambda: shell(cluster, "worker-2", request) == "ok")
         assert problems(cluster) == set()
         shell(cluster, "worker-1", "nft -f /etc/nftables.conf")
-        causes = ("FlannelDown", "KubeProxyFailing", "PodRulesMissing")
-        flannel, proxy, rules = sorted(expect(cluster, *(("worker-1", cause) for cause in causes)), key=itemgetter("cause"))
+        (rules,) = expect(cluster, ("worker-1", "PodRulesMissing"))  # the programs restore theirs
         assert "their hostPorts: default/ingress-" in rules["message"]
-        follow(cluster, flannel)
-        follow(cluster, proxy)
-        expect(cluster, ("worker-1", "PodRulesMissing"))
         follow(cluster, rules, "confirm=True")
         assert (problems(cluster), shell(cluster, "worker-2", request)) == (set(), "ok")
     finally:

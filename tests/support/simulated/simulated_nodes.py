@@ -116,6 +116,10 @@ class Kubelet:
         return node_reports.fingerprints(self.live | self.edits, True)
 
     @property
+    def enforces(self):
+        return node_schema.ROUTER_FIELD in json.loads(self.good.get(node_schema.MANIFEST, "{}"))
+
+    @property
     def transport(self):
         return json.loads(self.good.get(node_schema.MANIFEST, "{}")).get(node_schema.FLANNEL, {}).get("transport", "")
 
@@ -218,7 +222,9 @@ class Nodes:
     def copy_files(self, name):
         """Do what `k8s_rollout.worker` and a rotation print for a manual worker."""
         own, share = self.kubelet(name), self._share(name)
-        own.credentials = node_reports.fingerprints({file: share[file] for file in node_schema.CREDENTIALS}, True)
+        own.credentials = node_reports.fingerprints(
+            {file: share[file] for file in share if file in node_schema.CREDENTIALS}, True
+        )
         own.server, own.release = (
             node_schema.server_of(share["bootstrap.kubeconfig"]),
             own.release or self.cluster.config["release"],
@@ -317,6 +323,7 @@ class Nodes:
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
             **{"foreign_server": "", "foreign_options": {}, "other_network": [], "rival_list": ""},
             "transport": own.transport,
+            "enforces": own.enforces,
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
@@ -378,7 +385,7 @@ class Nodes:
         release = json.loads(share[node_schema.MANIFEST])["release"]
         if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.controllers):
             self.cluster.violations.append(f"{name} is newer than an API server")
-        own.credentials = {file: expected[name][file] for file in node_schema.CREDENTIALS}
+        own.credentials = {file: digest for file, digest in expected[name].items() if file in node_schema.CREDENTIALS}
         if name in ready and own.live == own.good:
             own.live = own.good = own.live | own.edits
         error = self._activate(name, {file: share[file] for file in expected[name] if file not in node_schema.CREDENTIALS})
@@ -507,6 +514,11 @@ class Nodes:
 
     def dns_service(self, _, address):
         return self.cluster.dns
+
+    def isolated(self, _, names):
+        return (
+            {"ingress": [f"Deployment {namespace}/web" for namespace in self.cluster.policies]} if self.cluster.policies else {}
+        )
 
     def restricted(self, _):
         return [*self.cluster.policies]

@@ -171,7 +171,7 @@ def get(address: str, port: int, path: str, authority: str | None, pair: tuple[s
     """Return an object from an API server that is not this machine's live one. Raises FormulaError, OSError and ValueError."""
     response = https.request(address, port, path, authority, pair, **options)
     if error := error_of(response):
-        raise FormulaError(error)
+        raise ApiError(path, response["status"], error)
     return dict(json.loads(response["body"]))
 
 

@@ -19,6 +19,8 @@ from k8s_core.system import files, processes, run
 LISTS, STATE, BRIDGE = node_schema.CNI_LISTS, "/run/flannel", "cni0"
 CNI_LIST, LEASES = f"{LISTS}/10-flanneld.conflist", f"{STATE}/leases"
 TABLES = {"NETWORK": "ip flannel-ipv4", "IPV6_NETWORK": "ip6 flannel-ipv6"}  # by the variable that has their range
+TUNNEL = re.compile(r"flannel(-v6)?\.\d+")
+PROTOCOLS = ("boot", "77")  # of flanneld's routes. From release 0.29 on, it has a number of its own
 
 
 def of(texts: Mapping[str, str]) -> dict[str, str]:
@@ -61,20 +63,26 @@ def _variables() -> dict[str, str]:
     return dict(re.findall(r"^FLANNEL_(\w+)=(\S+)", files.text(bridge.FLANNEL), re.M))
 
 
-def _ip(*arguments: str) -> list[dict[str, Any]]:
+def carries(version: int) -> bool:
+    """Tell whether the running flanneld has a range of this IP version."""
+    return ("NETWORK" if version == 4 else "IPV6_NETWORK") in _variables()
+
+
+def ip(*arguments: str) -> list[dict[str, Any]]:
+    """Return the entries that a command of iproute2 lists."""
     return [entry for entry in json.loads(run.program(["ip", "-json", *arguments]).stdout.strip() or "[]") if entry]
 
 
 def disconnect() -> None:
     """Stop flanneld, and delete its tunnels, routes and rules. The pods of this node still reach each other."""
     processes.systemctl("stop", f"{FLANNEL}.service", check=False)
-    for link in _ip("link", "show", "type", "vxlan"):
-        if re.fullmatch(r"flannel(-v6)?\.\d+", link["ifname"]):
+    for link in ip("link", "show", "type", "vxlan"):
+        if TUNNEL.fullmatch(link["ifname"]):
             run.output(run.program(["ip", "link", "delete", link["ifname"]]))
     for network in filter(None, map(_variables().get, TABLES)):
         family = "-6" if ":" in network else "-4"
-        for route in _ip(family, "route", "show", "root", network, "proto", "boot"):
-            if "gateway" in route:
+        for route in ip(family, "route", "show", "root", network):
+            if "gateway" in route and route.get("protocol", "boot") in PROTOCOLS:
                 run.program(["ip", family, "route", "delete", route["dst"], "via", route["gateway"]])
     for table in TABLES.values():
         run.program(["nft", "delete", "table", *table.split()])
@@ -87,7 +95,7 @@ def withdraw() -> None:
     disconnect()
     files.remove(CNI_LIST)
     files.remove(bridge.FLANNEL)
-    if os.path.isdir(LEASES) and not _ip("link", "show", "master", BRIDGE):
+    if os.path.isdir(LEASES) and not ip("link", "show", "master", BRIDGE):
         remove_bridge()
 
 

@@ -127,7 +127,7 @@ def is_exposed(path: str) -> bool:
 
 def exposed() -> list[str]:
     """Return the paths of the live files and credentials that are open to others."""
-    names = [*read("live"), "kubelet.key"] if disk.target(HOME, "live") else []
+    names = [*read("live"), *node_schema.PAIR, *node_schema.ROUTER_PAIR] if disk.target(HOME, "live") else []
     return [path for path in map(place, names) if is_exposed(path)]
 
 

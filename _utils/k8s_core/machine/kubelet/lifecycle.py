@@ -11,10 +11,10 @@ from typing import get_args
 
 from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.machine.generation import binaries, disk, store
-from k8s_core.machine.kubelet import containerd, flannel, layout, pulls, registration
+from k8s_core.machine.kubelet import containerd, flannel, kube_router, layout, pulls, registration
 from k8s_core.machine.kubelet.layout import HOME, KUBECONFIG
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, SHARE
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, ROUTER, SHARE
 from k8s_core.model.config.types import Download
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.node_reports import Update
@@ -100,13 +100,19 @@ def _edits_in_use() -> dict[str, str]:
 
 
 def _has_started_with(name: str) -> bool:
-    unit = next((program for program in (PROXY, FLANNEL) if name.startswith(program)), KUBELET)
+    unit = next((program for program in (PROXY, FLANNEL, ROUTER) if name.startswith(program)), KUBELET)
     started = processes.of_unit(containerd.UNIT if node_schema.is_runtime_file(name) else unit).started
     return started is not None and os.stat(layout.place(name)).st_mtime < processes.epoch(started)
 
 
 def _of_runtime(texts: Mapping[str, str]) -> dict[str, str]:
     return {name: text for name, text in texts.items() if node_schema.is_runtime_file(name)}
+
+
+def _of_network(texts: Mapping[str, str]) -> dict[str, str]:
+    """Return the directory of each program of the pod network that a generation has."""
+    programs = {FLANNEL: flannel.of(texts), ROUTER: kube_router.of(texts)}
+    return {name: own["directory"] for name, own in programs.items() if own}
 
 
 def conclude(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
@@ -134,7 +140,7 @@ def revert(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mappin
     former = files.load(FORMER).get(disk.target(HOME, "live") or "")
     if former and (texts := layout.read(f"generations/{former}")):
         directories = [layout.manifest(texts).get("directory", "/"), *containerd.downloaded(texts).values()]
-        if all(map(os.path.isdir, [*directories, flannel.of(texts).get("directory", "/")])):
+        if all(map(os.path.isdir, [*directories, *_of_network(texts).values()])):
             store.promote(HOME, former, "good")
     return conclude(job, error, was_ready, timeout_s, keep)
 
@@ -321,6 +327,8 @@ def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:
                 run.program([os.path.join(layout.manifest(texts).get("directory", ""), PROXY), "--cleanup"], account=run.ROOT)
         if unit == FLANNEL and flannel.of(texts):
             flannel.withdraw()
+    if f"{ROUTER}.service" in names and kube_router.of(texts):  # its guard has stopped, too
+        kube_router.withdraw()
     # The formula's own containerd keeps its configuration, unless that may have the passwords of registries.
     has_passwords = any(name.endswith("@hosts.toml") for name in texts) or PASSWORD.search(
         texts.get(node_schema.RUNTIME_CONFIG, "")
@@ -346,6 +354,8 @@ def _stale_releases(manifest: Mapping[str, str], live: Mapping[str, str], keep: 
     directory = manifest["directory"].removesuffix(f"/{manifest['release']}/bin")
     declared = layout.manifest(live).get("release", "")
     kubelets = binaries.stale({"directory": directory, "declared": declared, "homes": [], "keep": keep})
-    declared = os.path.basename(flannel.of(live).get("directory", "").removesuffix("/bin"))
-    networks = binaries.stale({"directory": f"{directory}/{FLANNEL}", "declared": declared, "homes": [], "keep": keep})
+    networks = []
+    for program in (FLANNEL, ROUTER):
+        declared = os.path.basename(_of_network(live).get(program, "").removesuffix("/bin"))
+        networks += binaries.stale({"directory": f"{directory}/{program}", "declared": declared, "homes": [], "keep": keep})
     return [*kubelets, *networks, *containerd.stale_releases(directory, live, keep)]

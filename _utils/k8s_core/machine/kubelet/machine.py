@@ -9,10 +9,10 @@ from typing import TypedDict
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.generation import binaries, disk, store
-from k8s_core.machine.kubelet import containerd, flannel, incumbent, kernel, layout, plugins, surroundings, vitals
+from k8s_core.machine.kubelet import containerd, flannel, incumbent, kernel, kube_router, layout, plugins, surroundings, vitals
 from k8s_core.machine.probe import installer
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, ROUTER, ROUTER_GUARD
 from k8s_core.model.config.types import Download
 from k8s_core.model.formats import systemd
 from k8s_core.model.nodes import handlers, node_health, node_reports
@@ -51,7 +51,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
     units = [*runtime_units, *layout.units(live)]
     installed = bool(live) or layout.has_kubelet_files()
     directories = dict.fromkeys((KUBELET, PROXY), manifests[0].get("directory")) | containerd.downloaded(live)
-    directories[FLANNEL] = flannel.of(live).get("directory")
+    directories |= {FLANNEL: flannel.of(live).get("directory"), ROUTER: kube_router.of(live).get("directory")}
     binary = processes.of_unit(containerd.UNIT).binary if node_schema.RUNTIME_UNIT in live else None
     running = {node_schema.RUNTIME_UNIT: binary} if binary else {}
     other = "" if installed else processes.of_unit(KUBELET).unit
@@ -85,6 +85,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "unprepared": unprepared,
         "transport": flannel.of(good).get("transport", ""),
+        "enforces": bool(kube_router.of(good)),
         "other_network": flannel.other_network(),
         "rival_list": rival if (rival := flannel.rival_list()) and processes.of_unit(FLANNEL).pid else "",
         "has_plugin_update": plugins.has_update(),
@@ -135,6 +136,8 @@ def needs(job: Job, question: SurveyRequest) -> Needs:
     units = [KUBELET, PROXY, containerd.UNIT]
     if question.get("flanneld"):  # it exits without iptables, even if it writes its rules with nft
         tools, units = tools | {"iproute2": "ip", "iptables": "iptables"}, [*units, FLANNEL]
+    if question.get("kube_router"):
+        tools, units = tools | {"ipset": "ipset", "curl": "curl"}, [*units, ROUTER, ROUTER_GUARD]
     return {
         "containerd": is_own,
         "plugins": has_plugins,

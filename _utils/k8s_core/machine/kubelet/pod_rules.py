@@ -28,17 +28,18 @@ ID_CHARS = 12  # of the sandbox's ID, with which a rule's comment ends. A long c
 
 def error() -> str:
     """Return which pods have lost which rules; "" if none has."""
-    sandboxes, losses = [*_sandboxes()], []
+    running, losses = [*sandboxes()], []
     for kind in CHAINS:
-        if expecting := [sandbox for sandbox in sandboxes if kind in _kinds(sandbox)]:
+        if expecting := [sandbox for sandbox in running if kind in _kinds(sandbox)]:
             rules = _rules(kind)
             lost = [sandbox for sandbox in expecting if rules is not None and sandbox["containerId"][:ID_CHARS] not in rules]
-            if names := sorted({_pod(sandbox) for sandbox in lost if _runs(sandbox)}):
+            if names := sorted({pod_of(sandbox) for sandbox in lost if _runs(sandbox)}):
                 losses.append(f"{kind}: {messages.some(names, drain.MAX_PODS)}")
     return f"firewall rules are gone, so these pods have lost {'; and these '.join(losses)}" if losses else ""
 
 
-def _sandboxes() -> Iterator[Mapping[str, Any]]:
+def sandboxes() -> Iterator[Mapping[str, Any]]:
+    """Yield the runtime's record of each network of a sandbox that runs."""
     for record in map(files.load, glob.glob(f"{RESULTS}/*")):
         if record.get("containerId") and record.get("ifName") != "lo" and _runs(record):
             yield record
@@ -70,6 +71,6 @@ def _rules(kind: str) -> str | None:
     return "".join(result.stdout for result in results) if results and not is_locked else None
 
 
-def _pod(sandbox: Mapping[str, Any]) -> str:
+def pod_of(sandbox: Mapping[str, Any]) -> str:
     arguments = dict(sandbox.get("cniArgs") or ())
     return f"{arguments.get('K8S_POD_NAMESPACE')}/{arguments.get('K8S_POD_NAME')}"

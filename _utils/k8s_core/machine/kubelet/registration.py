@@ -8,7 +8,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import FLANNEL
+from k8s_core.model.config.node_schema import FLANNEL, ROUTER
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.util import clock, net
@@ -17,6 +17,8 @@ from k8s_core.system.waiting import Deadline
 
 WINDOW_S = 5  # in which a kubelet posts its first status, and a kube-proxy with a bad configuration exits
 MAX_RESTARTS = 3  # kube-proxy may exit once, while the kubelet writes its kubeconfig
+BRIEF_S = 1.5  # for a request in a check, so that an API server that hangs does not make the node seem silent
+OF_NETWORK = (FLANNEL, ROUTER)  # they exit until the Node is complete
 NO_RANGE = "its Node has no pod range. Check the controller manager, and that cluster:pod_cidr has room"
 # ``registered`` allows a node to be NotReady for want of a pod network, and ``connected`` for any reason.
 Expectation = Literal["ready", "registered", "connected"]
@@ -25,14 +27,14 @@ Expectation = Literal["ready", "registered", "connected"]
 def wait(name: str, units: Sequence[str], release: str, expected: Expectation, timeout_s: float) -> str:
     """Return why the node is not as expected after the restart of its units; "" once it has been so for a moment."""
     deadline, window, pids = Deadline(timeout_s), Deadline(WINDOW_S), list[int]()
-    units = [unit for unit in units if unit != FLANNEL or expected != "connected"]  # pods need it, but no connection does
+    units = [unit for unit in units if unit not in OF_NETWORK or expected != "connected"]  # only pods need those
     excused = dict.fromkeys(units, 0)
     for _ in deadline.later(2 * WINDOW_S).attempts(0.5):  # a node that is ready at the deadline may complete its window
         running = {unit: processes.of_unit(unit) for unit in units}
         previous, pids = pids, [process.pid for process in running.values()]
         problem, suspect, has_pod_range = _observe(name, running, release, expected)
-        if problem and FLANNEL in running and not has_pod_range:  # flanneld exits until then, whatever else is missing
-            excused[FLANNEL] = running[FLANNEL].restarts
+        if problem and not has_pod_range:
+            excused |= {unit: running[unit].restarts for unit in OF_NETWORK if unit in running}
         if crashing := [unit for unit, process in running.items() if process.restarts - excused[unit] >= MAX_RESTARTS]:
             return with_log(f"{crashing[0]} keeps exiting", crashing[0])
         if problem or pids != previous:
@@ -59,7 +61,7 @@ class _Sighting(NamedTuple):
 
 def _observe(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> _Sighting:
     for unit, process in running.items():
-        if process.state != "active" and unit != FLANNEL:  # flanneld waits for the Node, whose faults come first
+        if process.state != "active" and unit not in OF_NETWORK:  # those wait for the Node, whose faults come first
             return _Sighting(f"{unit} is {process.state}")
     has_pod_range = False
     try:
@@ -80,14 +82,14 @@ def _problem(
         return _Sighting("the kubelet has not renewed its lease since it started")
     if release and node["release"] != release:
         return _Sighting(f"its Node has the release {node['release'] or '(none reported)'}")
-    if FLANNEL in running and running[FLANNEL].state != "active":
-        return _Sighting(f"{FLANNEL} is {running[FLANNEL].state}", FLANNEL) if node["pod_ranges"] else _Sighting(NO_RANGE)
+    for unit in (unit for unit in OF_NETWORK if unit in running and running[unit].state != "active"):
+        return _Sighting(f"{unit} is {running[unit].state}", unit) if node["pod_ranges"] else _Sighting(NO_RANGE)
     is_tolerated = expected == "connected" or expected == "registered" and node_reports.lacks_only_network(node)
     return _Sighting("" if node["ready"] or is_tolerated else f"its Node is NotReady: {node['message']}")
 
 
-def get(path: str) -> dict[str, Any]:
-    """Return an object of the API, as this node. Raises FormulaError, OSError and ValueError."""
+def get(path: str, pair: Sequence[str] = node_schema.PAIR, **options: Any) -> dict[str, Any]:
+    """Return an object of the API, as this node or with another ``pair``. Raises FormulaError, OSError and ValueError."""
     host, port = net.place(layout.server())
-    pair = layout.place("kubelet.crt"), layout.place("kubelet.key")
-    return apiserver.get(str(host), port or 443, path, layout.place("ca.crt"), pair)
+    key, certificate = map(layout.place, pair)
+    return apiserver.get(str(host), port or 443, path, layout.place("ca.crt"), (certificate, key), **options)

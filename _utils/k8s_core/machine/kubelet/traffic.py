@@ -7,10 +7,10 @@ import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.machine.kubelet import layout, peers, pod_namespaces
+from k8s_core.machine.kubelet import flannel, kube_router, layout, peers, pod_namespaces
 from k8s_core.machine.kubelet.pod_namespaces import RunningPod
 from k8s_core.model.nodes import drain
-from k8s_core.model.nodes.node_health import LARGE_PACKETS, NAMES, OTHER_FAMILY, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.node_health import ENFORCEMENT, LARGE_PACKETS, NAMES, OTHER_FAMILY, POD_TRAFFIC, SERVICES
 from k8s_core.model.nodes.node_reports import Trip
 from k8s_core.model.nodes.traffic import NAME, NO_SUCH_NAME, Peer, TrafficOrder
 from k8s_core.model.util.job import Job
@@ -35,7 +35,16 @@ def of_test_pod(job: Job, order: TrafficOrder) -> list[Trip]:
     if not (pod and pod.is_plain):
         return []
     pod = pod._replace(namespace=drain.TEST_NAMESPACE)
-    return _send(job, [pod], order["service"], order["peers"], needs_names=True)
+    trips = []
+    if router := kube_router.of(layout.read("live")):  # first, as the pod's packets may be held until it has its rules
+        with suppress(FormulaError):
+            trips.append(_trip(ENFORCEMENT, "", kube_router.new_pod_error(router, order["addresses"])))
+    return [*trips, *_send(job, [pod], order["service"], order["peers"], needs_names=True)]
+
+
+def _trip(check: str, namespace: str, error: str, peer: Peer | None = None) -> Trip:
+    node, other = (peer["node"], peer["namespace"]) if peer else ("", "")
+    return {"check": check, "namespace": namespace, "peer": node, "peer_namespace": other, "error": error, "is_linked": None}
 
 
 def of_running_pods(job: Job) -> Callable[[], list[Trip]]:
@@ -97,8 +106,7 @@ def _probes(
     pod: RunningPod, service: str, others: Sequence[Peer], own_addresses: Collection[str], needs_names: bool
 ) -> Iterator[Probe]:
     def trip(check: str, error: str, peer: Peer | None = None) -> Trip:
-        node, namespace = (peer["node"], peer["namespace"]) if peer else ("", "")
-        return {"check": check, "namespace": pod.namespace, "peer": node, "peer_namespace": namespace, "error": error}
+        return _trip(check, pod.namespace, error, peer)
 
     def to_service() -> Trip:
         error = _patiently(packets.connection_error, service, HTTPS)
@@ -106,7 +114,10 @@ def _probes(
 
     def to_pod(check: str, peer: Peer, address: str) -> Trip:
         error = _patiently(functools.partial(packets.connection_error, may_be_closed=True), address, DISCARD)
-        return trip(check, error and f"{address} on {peer['node']} ({error})", peer)
+        result = trip(check, error and f"{address} on {peer['node']} ({error})", peer)
+        if has_flannel:  # no policy of kube-router stops a ping
+            result["is_linked"] = not (error and _patiently(packets.echo_error, address, SMALL, own_addresses))
+        return result
 
     def in_full(peer: Peer, address: str) -> Trip | None:
         # A network that lets no echo pass says nothing about sizes.
@@ -124,7 +135,7 @@ def _probes(
         server: Peer = {"node": "", "namespace": DNS_NAMESPACE, "addresses": resolver.servers}
         return trip(NAMES, error and f"{NAME} at the DNS server {resolver.servers[0]} ({error})", server)
 
-    resolver = pod.resolver()
+    resolver, has_flannel = pod.resolver(), bool(flannel.of(layout.read("live")))
     yield to_service
     if needs_names or any(domain.startswith("svc.") for domain in resolver.domains):  # or the pod has its own dnsPolicy
         yield by_name

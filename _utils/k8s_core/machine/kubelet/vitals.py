@@ -4,14 +4,26 @@ import os
 import re
 import shutil
 import socket
+from collections.abc import Mapping
 
 from k8s_core.errors import FormulaError, describe, suppress
-from k8s_core.machine.kubelet import bridge, containerd, flannel, layout, pod_rules, proxy, registration, surroundings
+from k8s_core.machine.kubelet import (
+    bridge,
+    containerd,
+    flannel,
+    kube_router,
+    layout,
+    links,
+    pod_rules,
+    proxy,
+    registration,
+    surroundings,
+)
 from k8s_core.machine.probe import installer
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, ROUTER, ROUTER_GUARD
 from k8s_core.model.nodes import node_health
-from k8s_core.model.nodes.node_health import POD_RULES, RUNTIME
+from k8s_core.model.nodes.node_health import BRIDGE, POD_RULES, POLICIES, RUNTIME
 from k8s_core.model.nodes.node_reports import Host, Vitals
 from k8s_core.model.util.job import Job
 from k8s_core.system import files, processes, run
@@ -43,12 +55,25 @@ def checks(facts: Host) -> dict[str, str]:
     results = {KUBELET: _unit_error(KUBELET), RUNTIME: _runtime_error(), **node_health.of_host(facts)}
     with suppress(FormulaError):  # a program that lists the rules hangs
         results[POD_RULES] = pod_rules.error()
-    if flannel.of(layout.read("live")):
-        results[FLANNEL] = _unit_error(FLANNEL) or flannel.error()
+    results |= _of_network(layout.read("live"))
     unit = processes.of_unit(PROXY)
     has_unit = unit.enabled or unit.pid or os.path.exists(f"{layout.HOME}/live/{PROXY}.service")
     error = (_unit_error(PROXY) or proxy.error(unit.pid)) if has_unit else proxy.error(0)
     return results if error is None else results | {PROXY: error}
+
+
+def _of_network(live: Mapping[str, str]) -> dict[str, str]:
+    """Return the results of the checks of the formula's pod network, as far as this node has it."""
+    results = {}
+    if own := flannel.of(live):
+        results[FLANNEL], results[BRIDGE] = _unit_error(FLANNEL) or flannel.error(), links.bridge_error()
+        if own["transport"].startswith("vxlan"):
+            results[FLANNEL] = results[FLANNEL] or links.route_error(layout.manifest(live)["name"])
+    if own := kube_router.of(live):
+        results |= {unit: _unit_error(unit) for unit in (ROUTER, ROUTER_GUARD)}
+        with suppress(FormulaError):  # a program that lists the rules hangs
+            results[ROUTER], results[POLICIES] = (results[ROUTER], "") if results[ROUTER] else kube_router.errors(own)
+    return results
 
 
 def _unit_error(name: str) -> str:

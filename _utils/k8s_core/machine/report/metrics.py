@@ -72,7 +72,12 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
         is_risk = node_health.CHECKS[check].impact is Impact.RISK
         yield Metric("node_at_risk" if is_risk else "node_healthy", {**labels, "check": check}, bool(error) is is_risk)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])
-    for trip in trips():
+    made = trips()
+    if pings := [trip["is_linked"] for trip in made if trip["is_linked"] is not None]:  # which no policy excuses
+        yield Metric(
+            "node_traffic_passed", {**labels, "check": "ping", "pod_namespace": "", "peer": "", "peer_namespace": ""}, any(pings)
+        )
+    for trip in made:
         ends = {"pod_namespace": trip["namespace"], "peer": trip["peer"], "peer_namespace": trip["peer_namespace"]}
         yield Metric("node_traffic_passed", {**labels, "check": trip["check"], **ends}, not trip["error"])
     with suppress(CommandExecutionError, OSError, ValueError):  # another installer's kubelet has no such file

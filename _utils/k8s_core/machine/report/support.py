@@ -45,7 +45,7 @@ def of_kubelet() -> Collected:
     """Collect the journals of a node."""
     secrets = layout.secrets()
     releases = {**versions.of_machine(), node_schema.KUBELET: layout.manifest(layout.read("live")).get("release")}
-    units = node_schema.KUBELET, node_schema.PROXY, node_schema.FLANNEL, "containerd"
+    units = node_schema.KUBELET, node_schema.PROXY, node_schema.FLANNEL, node_schema.ROUTER, "containerd"
     return _with_journals({"versions": releases, "journals": {}, "missing": []}, units, secrets)
 
 

@@ -7,7 +7,7 @@ from k8s_core.master.actions import marking, preparation, removal, update
 from k8s_core.master.actions.update import KubeletUpdate
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import changes, inventory, jobs, pod_network, proxy
+from k8s_core.master.nodes import changes, inventory, jobs, network_policy, pod_network, proxy
 from k8s_core.master.nodes.changes import KubeletChange
 from k8s_core.master.nodes.wording import ignores, override
 from k8s_core.master.roll import preflight, starting
@@ -104,7 +104,7 @@ def _changes(run: Run) -> tuple[list[KubeletChange], Errors]:
         if not (run.nodes[name].is_skipped or _was_down(run.nodes[name]))
     }
     displaced, errors = update.displaced(run, due), [*removal.rename_errors(run), *proxy.errors(run, due)]
-    errors += pod_network.errors(run, due)
+    errors += [*pod_network.errors(run, due), *network_policy.errors(run)]
     # The killed pods have moved to other nodes, so a second attempt on the same node would wrongly pass.
     kills = {
         name: f"this change was rolled back: {note['error'].rstrip('.')}"

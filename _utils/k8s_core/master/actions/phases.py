@@ -8,7 +8,7 @@ from k8s_core.master.actions.node_work import NodeWork
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.engine.step import Bookkeeping, Phase, Run, Step, phase, refusal, warning
-from k8s_core.master.nodes import aside, endpoint, inventory, pod_network, renewal, validation
+from k8s_core.master.nodes import aside, endpoint, inventory, network_policy, pod_network, renewal, validation
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.nodes.wording import by_reason, override
@@ -202,6 +202,7 @@ def check_files(run: Run) -> Iterator[Step]:
     work = run.kept(NodeWork)
     yield from validation.steps(run, [member.node for member in work.members], run.test)
     yield from (*_name_lost_settings(work), *_name_replaced_edits(run, work))
+    yield from network_policy.name_isolated(run, [member.node for member in work.updates.members])
 
 
 def _name_lost_settings(work: NodeWork) -> Iterator[Step]:

@@ -67,7 +67,7 @@ def text(pins: Iterable[Pin], title: str) -> str:
 
 def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, str]:
     """Return the digest of a file, and what vouches for it."""
-    is_signed = row["name"] not in ("etcd", node_schema.FLANNEL, *node_schema.RUNTIME_PROGRAMS)
+    is_signed = row["name"] not in ("etcd", node_schema.FLANNEL, node_schema.ROUTER, *node_schema.RUNTIME_PROGRAMS)
     if cosign and is_signed:
         return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
     if mirror.untrusted(row) and not trust_http:

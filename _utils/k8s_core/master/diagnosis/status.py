@@ -15,7 +15,7 @@ from k8s_core.master.diagnosis import schedule
 from k8s_core.master.engine import basis, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys, remote
-from k8s_core.master.nodes import endpoint, inventory, pod_network, reminders
+from k8s_core.master.nodes import endpoint, inventory, network_policy, pod_network, reminders
 from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import rotation
@@ -158,7 +158,9 @@ class ShowStatus(Step):
         servers = sorted({release for report in reports.values() if (release := report.get("releases", {}).get(API))})
         dns = next((report["dns"] for report in reports.values() if "dns" in report), None)
         restricted = next((report["restricted"] for report in reports.values() if "restricted" in report), None)
-        unjudged = [] if restricted is None else traffic.add_to_status(run.nodes, restricted, bool(dns and dns["ready"]))
+        excusing = network_policy.effective(run, restricted or [])
+        unjudged = [] if restricted is None else traffic.add_to_status(run.nodes, excusing, bool(dns and dns["ready"]))
+        findings += [] if is_running else network_policy.findings(run, restricted or [])
         manages_dns = run.config["coredns"]["managed"]
         kubelets = node_findings.overview(run.nodes, servers)
         of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
@@ -186,7 +188,11 @@ class ShowStatus(Step):
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
         if dns and not manages_dns and not any(map(operation.blocks_rollouts, unfinished)):  # its advice is a deploy
             overview["notes"] += node_findings.missing_dns(run.nodes, dns)
-        overview["notes"] += [*node_findings.notes(run.nodes), *pod_network.notes(run, restricted or [])]
+        overview["notes"] += [
+            *node_findings.notes(run.nodes),
+            *pod_network.notes(run),
+            *network_policy.notes(run, restricted or []),
+        ]
         if unjudged:
             overview["notes"].append(
                 f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."

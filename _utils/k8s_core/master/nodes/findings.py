@@ -196,7 +196,7 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
         checks = {}  # the Node is that of a former installation
         yield Finding(Cause.NODE_MISSING)
     elif is_outdated and machine and not node.is_broken:
-        symptoms = (node_health.READY, node_health.LOGS, node_schema.PROXY, node_schema.FLANNEL)
+        symptoms = (node_health.READY, node_health.LOGS, node_schema.PROXY, FLANNEL, node_schema.ROUTER, node_health.POLICIES)
         checks = {name: finding for name, finding in checks.items() if name not in symptoms}
         yield Finding(Cause.NODE_CREDENTIALS)
     elif node.serves and node.cordon == "formula" and node.kind is not NodeKind.LEAVING and not (node.trial or is_running):

@@ -76,7 +76,7 @@ def read(run: Run) -> Inventory:
     accepted = {*minion_keys.known(run.transport.opts).get("minions", ())} if issued - managed else set()
     inventory, wanted, secrets = Inventory(), release(run), references.values(run)
     names = _issued_names(config, issued, managed)
-    taken = {*names.values()}
+    taken, enforces = {*names.values()}, config["flannel"]["managed"] and shares.enforces_by_default(pki, managed)
     for worker in dict.fromkeys([*declared, *names]):
         # Where the pillar contradicts the master's files, the files win. A deploy refuses such a pillar.
         if (name := names.get(worker) or declared[worker].name) in taken and worker not in names:
@@ -90,7 +90,7 @@ def read(run: Run) -> Inventory:
             node.target = (
                 earlier.target
                 if earlier and is_current
-                else Target(config, declared[worker]._replace(name=name), wanted, secrets)
+                else Target(config, declared[worker]._replace(name=name), wanted, secrets, enforces)
             )
         if (digest := shares.updating(pki, worker)) and not node.trial:
             node.notes["trial"] = trial.assumed(UPDATE, digest, node_schema.KUBELET)
@@ -221,7 +221,12 @@ def _survey_arguments(
     """Return the question, the other servers and the downloads for nodes that run the same programs."""
     first = next((node.target for node in members if node.target), None)
     default = SurveyRequest(
-        server=workers.default_server(run.config), socket=node_schema.CONTAINERD, ipv6=False, adopts_runtime=False, flanneld=False
+        server=workers.default_server(run.config),
+        socket=node_schema.CONTAINERD,
+        ipv6=False,
+        adopts_runtime=False,
+        flanneld=False,
+        kube_router=False,
     )
     question = first.question if first else default
     if is_brief:

@@ -53,10 +53,8 @@ def troubles(node: Node) -> Iterator[str]:
         yield f"it has another pod network ({some(signs)}). Run {steps} and deploy again."
 
 
-def notes(run: Run, restricted: Sequence[str]) -> Iterator[str]:
-    """Yield what Flannel does not do for this cluster. ``restricted`` has the namespaces with network policies."""
-    if run.config["flannel"]["managed"] and restricted:
-        yield f"Flannel enforces no NetworkPolicy, so those in {some(restricted)} protect nothing ({GUIDE})."
+def notes(run: Run) -> Iterator[str]:
+    """Yield a note on the nodes that Flannel does not reach."""
     if run.config["flannel"]["managed"] and (names := _undeclared(run.nodes, is_ready=False)):
         yield f"{some(names)}: has no pod network, as only the nodes in `workers` get flanneld. Declare it there ({GUIDE})."
 

@@ -1,8 +1,9 @@
 """
 This module delivers renewed certificates to the nodes.
 
-A kubelet reloads its certificate, so a renewal restarts nothing and needs no roll. It is judged by the one thing that a
-certificate can break, the way from the API server to the kubelet. It leaves no trial, so no later run waits for it.
+Kubelet and kube-router reload their certificates, so a renewal restarts nothing and needs no roll. It is judged by the one
+thing that a certificate can break, the way from the API server to the kubelet. It leaves no trial, so no later run
+waits for it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -23,6 +24,7 @@ from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
 from k8s_core.system import pillar_cache
 
 TITLE = "Renew the nodes' certificates"
+PAIRS = (*node_schema.PAIR, *node_schema.ROUTER_PAIR)
 MAX_LOSSES = 2  # batches in a row after which a kubelet is out of reach. A single one may be a node's own trouble
 
 
@@ -58,7 +60,7 @@ def steps(run: Run, waits_for_authorities: bool = False) -> Iterator[Step]:
 
 
 def _is_outdated(run: Run, node: Node) -> bool:
-    return not inventory.outdated_credentials(run, node).isdisjoint(node_schema.PAIR)
+    return not inventory.outdated_credentials(run, node).isdisjoint(PAIRS)
 
 
 def _is_reached(node: Node) -> bool:
@@ -87,7 +89,7 @@ class RenewNodes(Step):
     def _deliver(self, run: Run) -> dict[str, str]:
         """Install the certificates, and return the error of each node that has not confirmed that."""
         current = {node.id: shares.credentials(run.config["pki"], node.id) for node in self.members}
-        expected = {minion: {name: digests[name] for name in node_schema.PAIR} for minion, digests in current.items()}
+        expected = {minion: {name: own[name] for name in PAIRS if name in own} for minion, own in current.items()}
         pillar_cache.forget(run.transport.opts, expected)
         timeout_s = run.config["worker"]["ready_timeout_s"]
         errors = jobs.tell(run, self.members, jobs.change_s(run), remote.node.renew(expected, timeout_s, {}))

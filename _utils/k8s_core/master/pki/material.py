@@ -113,7 +113,8 @@ def for_nodes(
                 if path not in texts and node_schema.is_runtime_file(os.path.basename(path)):  # it may have a password
                     yield FileFix(path, "no longer declared", functools.partial(files.remove, path))
             sans = [f"DNS:{shares.node_name(pki, worker)}", *(f"IP:{address}" for address in node_addresses)]
-            yield from _leaf(pki, shares.certificate(pki, worker, sans), False)
+            for row in (shares.certificate(pki, worker, sans), *shares.router_certificates(pki, worker)):
+                yield from _leaf(pki, row, False)
             for delivery in shares.authorities(pki, worker):
                 yield from _delivery(pki, delivery)
 
@@ -179,7 +180,8 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     for row in pki["certificates"]:
         yield from _leaf(pki, row, force)
     for row in shares.certificates(pki, shares.names(pki)):
-        yield from _leaf(pki, row, force)
+        for own in (row, *shares.router_certificates(pki, str(row["minion"]))):
+            yield from _leaf(pki, own, force)
         for delivery in shares.authorities(pki, str(row["minion"])):
             yield from _delivery(pki, delivery)
     yield from _cluster(pki, mark)

@@ -10,10 +10,12 @@ import json
 import os
 import shlex
 from collections.abc import Collection, Mapping
+from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, links, rotation
 from k8s_core.model.config import node_schema
+from k8s_core.model.config.derive import kube_router
 from k8s_core.model.config.derive import workers as declaration
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.config.validate import node_errors
@@ -109,7 +111,7 @@ def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]
 
 def node_name(pki: Pki, worker: str) -> str:
     """Return the name of the Node that a minion's files are for."""
-    return str(files.load(f"{share(pki, worker)}/{node_schema.MANIFEST}").get("name", worker))
+    return str(_manifest(pki, worker).get("name", worker))
 
 
 def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
@@ -126,6 +128,44 @@ def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
         "path": f"{share(pki, worker)}/kubelet.crt",
         "key": f"{share(pki, worker)}/kubelet.key",
     }
+
+
+def router_certificate(pki: Pki, worker: str) -> Certificate:
+    """Return the declaration of the certificate of a node's kube-router. It may read all pods, which no kubelet may."""
+    key, path = (f"{share(pki, worker)}/{name}" for name in node_schema.ROUTER_PAIR)
+    return {
+        **certificate(pki, worker, []),
+        "name": node_schema.ROUTER,
+        "usage": ["clientAuth"],
+        "common_name": f"{node_schema.ROUTER}:{node_name(pki, worker)}",
+        "organization": kube_router.GROUP,
+        "path": path,
+        "key": key,
+    }
+
+
+def router_certificates(pki: Pki, worker: str) -> list[Certificate]:
+    """Return that declaration if the node is to run kube-router, or has done so."""
+    row = router_certificate(pki, worker)
+    return [row] if node_schema.ROUTER_FIELD in _manifest(pki, worker) or os.path.exists(row["path"]) else []
+
+
+def enforces_by_default(pki: Pki, workers: Collection[str]) -> bool:
+    """
+    Tell whether the nodes enforce NetworkPolicies unless the pillar says otherwise.
+
+    That is decided when the first node gets Flannel, and each node's manifest passes it on. Later, policies may lie dormant.
+    """
+    has_flannel = False
+    for manifest in (_manifest(pki, worker) for worker in workers):
+        if manifest.get(node_schema.ROUTER_FIELD, {}).get("is_default"):
+            return True
+        has_flannel |= node_schema.FLANNEL in manifest
+    return not has_flannel
+
+
+def _manifest(pki: Pki, worker: str) -> Mapping[str, Any]:
+    return files.load(f"{share(pki, worker)}/{node_schema.MANIFEST}")
 
 
 def names(pki: Pki) -> list[str]:
@@ -161,8 +201,11 @@ def _having(pki: Pki, file: str) -> list[str]:
 
 
 def credentials(pki: Pki, worker: str) -> dict[str, str]:
-    """Return the fingerprints of a node's certificate, key and CAs."""
-    return node_reports.fingerprints({name: files.text(f"{share(pki, worker)}/{name}") for name in node_schema.CREDENTIALS}, True)
+    """Return the fingerprints of a node's certificates, keys and CAs."""
+    texts = {name: files.text(f"{share(pki, worker)}/{name}") for name in node_schema.CREDENTIALS}
+    return node_reports.fingerprints(
+        {name: text for name, text in texts.items() if text or name not in node_schema.ROUTER_PAIR}, True
+    )
 
 
 def marks(pki: Pki, worker: str) -> node_schema.Marks:
@@ -211,7 +254,7 @@ def make_manual(pki: Pki, worker: str, contents: Mapping[str, str]) -> None:
     with archive.locked(pki["directory"]):
         for name in contents.keys() - {*node_schema.CREDENTIALS}:
             files.write(f"{directory}/{name}", contents[name])
-        obsolete = {*os.listdir(directory)} - {*contents, *node_schema.CREDENTIALS, node_schema.MANIFEST}
+        obsolete = {*os.listdir(directory)} - {*contents, *node_schema.AUTHORITIES, *node_schema.PAIR, node_schema.MANIFEST}
         for name in (*obsolete, node_schema.MANIFEST):
             files.remove(f"{directory}/{name}")
 

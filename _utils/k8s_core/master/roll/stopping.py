@@ -14,7 +14,7 @@ from k8s_core.model.nodes.progress import Failure, Moment, NodeProgress, NodeSta
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Outcome, Result
 
-JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u flanneld -u containerd'"
+JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u flanneld -u kube-router -u containerd'"
 
 
 @dataclass(frozen=True)
@@ -111,4 +111,6 @@ def _inspection(run: Run, member: NodeProgress) -> str:
     minion, check = member.node.minion, next(iter(member.failure.verdict.losses), "") if member.failure else ""
     if minion in run.transport.silent or member.name not in run.nodes.nodes or check in (ADDRESS, DISK, FORWARDING):
         return command(run.request, "status")
-    return Finding(CHECKS[check].cause).problem(minion)["next"] if check in OF_TRAFFIC else JOURNAL.format(shell.target(minion))
+    if check in OF_TRAFFIC:
+        return Finding(CHECKS[check].cause, subject=CHECKS[check].subject).problem(minion)["next"]
+    return JOURNAL.format(shell.target(minion))

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes import jobs, network_policy
 from k8s_core.master.roll import gate, traffic
 from k8s_core.model.nodes import failing_pods, node_gate, node_health
 from k8s_core.model.nodes.failing_pods import FailingPod, FailingPods
@@ -56,7 +56,9 @@ def _reports(run: Run, asked: Sequence[Node]) -> dict[str, Vitals]:
     trips, errors = {name: report.get("traffic") or [] for name, report in reports.items()}, {}
     if any(trip["error"] for own in trips.values() for trip in own):
         with suppress(FormulaError):  # this is only a suspicion, which the gate's test pod settles
-            errors = traffic.of_running_pods(run.nodes, trips, jobs.ask(run, remote.api.restricted()))
+            errors = traffic.of_running_pods(
+                run.nodes, trips, network_policy.effective(run, jobs.ask(run, remote.api.restricted()))
+            )
     return {name: report | {"checks": report["checks"] | errors.get(name, {})} for name, report in reports.items()}
 
 

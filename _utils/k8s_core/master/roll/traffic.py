@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import remote
-from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes import jobs, network_policy
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.nodes import drain, traffic
 from k8s_core.model.nodes.check import Failed, NotChecked, Results, failed, passed
@@ -65,7 +65,8 @@ def send(
     helping = [node.name for node in witnesses if node.name in pods]
     if not (tested := [name for name in pods if name not in helping]):
         return {}
-    results = _exchange(run, pods, tested, helping)
+    has_policies = any(report["policies"] != traffic.NO_POLICIES for report in reports.values())
+    results = _exchange(run, pods, tested, helping, [traffic.ALL_NAMESPACES] if has_policies else [])
     have_broken = _have_broken(run, witnesses, results)
     _remember(run, tested, witnesses, results)
     changed = [name for name in tested if name in baselines]
@@ -74,16 +75,20 @@ def send(
     for name in changed:
         has_new_policy = traffic.is_new_policy(baselines[name].get("policies"), reports[name]["policies"])
         results[name] = traffic.explained(results[name], others, have_broken, has_new_policy, is_dns_down)
+        if network_policy.is_beginning(run.nodes[name]):
+            results[name] = traffic.before_enforcement(results[name], reports[name]["policies"])
     return {name: results[name] for name in tested}
 
 
-def _exchange(run: Run, pods: Mapping[str, StartedPod], tested: Sequence[str], helping: Sequence[str]) -> dict[str, Results]:
+def _exchange(
+    run: Run, pods: Mapping[str, StartedPod], tested: Sequence[str], helping: Sequence[str], restricted: Collection[str]
+) -> dict[str, Results]:
     """Return the results of all nodes with a test pod. Without witnesses, the tested nodes send to each other."""
     partners = {name: helping or [other for other in tested if other != name] for name in tested} | dict.fromkeys(helping, tested)
     service = placeholders.values(run.config, None)["service_ip"]
     orders = {run.nodes[name].minion: _order(name, others, pods, service) for name, others in partners.items()}
     replies = jobs.read(run, [run.nodes[name] for name in partners], jobs.QUESTION_S, remote.node.send(orders), list[Trip])
-    of_trips = traffic.results(replies.results)
+    of_trips = traffic.results(traffic.by_ping(replies.results, restricted))
     results = {name: of_trips.get(name, {}) for name in partners}
     for name in tested:
         if name not in replies.results:
@@ -122,6 +127,7 @@ def _is_dns_down(run: Run) -> bool:
 def _order(name: str, others: Iterable[str], pods: Mapping[str, StartedPod], service: str) -> TrafficOrder:
     return {
         "pod": pods[name]["uid"],
+        "addresses": pods[name]["addresses"],
         "service": service,
         "peers": [{"node": other, "namespace": drain.TEST_NAMESPACE, "addresses": pods[other]["addresses"]} for other in others],
     }
@@ -148,8 +154,4 @@ def add_to_status(inventory: Inventory, restricted: Collection[str], has_dns: bo
     for name, errors in of_running_pods(inventory, trips, restricted).items():
         if entry := inventory[name].api:
             entry["probes"] |= errors
-    return [
-        name
-        for name, own in trips.items()
-        if own and all(trip["error"] and traffic.is_restricted(trip, restricted) for trip in own)
-    ]
+    return [name for name, own in trips.items() if own and all(traffic.is_excused(trip, restricted) for trip in own)]

@@ -7,6 +7,10 @@ from typing import Any, TypedDict
 KUBELET, PROXY, FLANNEL = "kubelet", "kube-proxy", "flanneld"
 NET_CONF, CNI_TEMPLATE, FLANNEL_VARIABLES = "flanneld.json", "flanneld.conflist", "flanneld.env"
 FLANNEL_FILES = ("flanneld.service", "flanneld.sh", NET_CONF, CNI_TEMPLATE)  # defaults of ``files`` only with flannel:managed
+ROUTER, ROUTER_GUARD, ROUTER_FIELD = "kube-router", "kube-router-guard", "kube_router"  # the last is in the MANIFEST
+ROUTER_KUBECONFIG, ROUTER_VARIABLES = "kube-router.kubeconfig", "kube-router.env"
+ROUTER_FILES = ("kube-router.service", "kube-router-guard.service", "kube-router.sh")  # on nodes that enforce NetworkPolicies
+NETWORK_FILES = (*FLANNEL_FILES, *ROUTER_FILES)
 SHARE = "kubernetes_worker"  # the key of the pillar that has a node's files
 MANIFEST = "node.json"  # one of a node's files. It names the release, and shows that rollouts manage this node.
 # The runtime's other files have an @ in their names, which no file of the pillar has. A registry's are HOST@NAME.
@@ -23,7 +27,8 @@ RUNTIME_PROGRAMS = ("containerd", "runc")  # the formula can download these
 COMMAND = re.compile(r"^ExecStart=(?=\S)((?:.*\\\n)*.*)", re.M)  # in a unit
 AUTHORITIES = ("ca.crt", "client-ca.crt")
 PAIR = ("kubelet.key", "kubelet.crt")
-CREDENTIALS = (*AUTHORITIES, *PAIR)  # no part of a generation, so a rollback never brings back a CA
+ROUTER_PAIR = ("kube-router.key", "kube-router.crt")  # a node keeps it once it has it, as a rollback may need it
+CREDENTIALS = (*AUTHORITIES, *PAIR, *ROUTER_PAIR)  # no part of a generation, so a rollback never brings back a CA
 CONTAINERD = "unix:///run/containerd/containerd.sock"
 RESOLVER, UPSTREAM_RESOLVER = "/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"
 DETECTED_RESOLVER = "$RESOLV_CONF"  # an extra key in a kubelet's settings: the resolver that the formula's unit would choose

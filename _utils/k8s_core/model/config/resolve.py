@@ -9,7 +9,7 @@ from typing import Any, cast, overload
 from k8s_core.errors import ConfigError
 from k8s_core.model.config import components
 from k8s_core.model.config.advice import notes
-from k8s_core.model.config.derive import certificates, downloads, flannel, releases, schedule
+from k8s_core.model.config.derive import certificates, downloads, flannel, kube_router, releases, schedule
 from k8s_core.model.config.grammar import object_values
 from k8s_core.model.config.parse import merge, normalise
 from k8s_core.model.config.schema import PILLAR
@@ -88,6 +88,8 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
     cfg["backups"]["remotes"] = {name: {} for name in cfg["backups"]["remotes"]}  # keeps credentials out of the result
     if cfg["flannel"]["managed"] and "kube-proxy-binding" not in cfg["objects"]:
         cfg["objects"] = flannel.OBJECTS | cfg["objects"]
+    if kube_router.is_on(cfg):  # only the master knows what `auto` means. Without certificates, the role has no effect
+        cfg["objects"] = kube_router.OBJECTS | cfg["objects"]
     cfg["unsaid"] = releases.unsaid(pillar)
 
 

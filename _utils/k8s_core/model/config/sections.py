@@ -641,9 +641,17 @@ WORKER = section(
 )
 
 
+class KubeRouter(TypedDict):
+    release: Annotated[str, values.release, "2.12.1"]  #: The release of kube-router.
+    #: The base URL of its downloads, which must serve `/vRELEASE/kube-router_RELEASE_linux_ARCH.tar.gz` and `checksums.txt`
+    #: beside it. With an `http://` mirror, pin the archive by its name in `binaries:checksums`.
+    mirror: Annotated[str, values.mirror, "https://github.com/cloudnativelabs/kube-router/releases/download"]
+    #: Additional command-line flags, written like a component's `settings`. Its unit is `kube-router.service` in `worker:files`.
+    flags: Annotated[dict[str, Any], Flags(), {}]
+
+
 class Flannel(TypedDict):
-    #: `true`: each declared node runs flanneld as its pod network. Flannel enforces no NetworkPolicy. Beside another pod
-    #: network, this is refused.
+    #: `true`: each declared node runs flanneld as its pod network. Beside another pod network, this is refused.
     managed: Annotated[bool, False]
     release: Annotated[str, values.release, "0.28.11"]  #: The release of flanneld.
     #: How packets travel between nodes: through a `vxlan` tunnel, or with `host-gw` by plain routes, for which all nodes must be
@@ -658,6 +666,11 @@ class Flannel(TypedDict):
     #: Additional command-line flags of flanneld, written like a component's `settings`. Its unit, net-conf and CNI list are
     #: `flanneld.service`, `flanneld.json` and `flanneld.conflist` in `worker:files`.
     flags: Annotated[dict[str, Any], Flags(), {}]
+    #: `enforce`: each node also runs kube-router, which enforces NetworkPolicies (docs/network-policy.md). `auto` does so in a
+    #: cluster that has had it from its first node on. With `ignore`, policies have no effect, and that is no problem of the
+    #: status. A change is tried on one node first, and restarts no pod.
+    network_policy: Annotated[Literal["auto", "enforce", "ignore"], "auto"]
+    kube_router: KubeRouter  #: The program that enforces NetworkPolicies.
 
 
 class DnsZone(TypedDict, total=False):

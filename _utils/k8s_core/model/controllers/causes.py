@@ -84,6 +84,9 @@ class Cause(str, enum.Enum):
     NODE_SET_ASIDE = "NodeSetAside"
     WORKLOAD_SHORT = "WorkloadNotRecovered"
     FLANNEL = "FlannelDown"
+    NODE_BRIDGE = "PodBridgeBroken"
+    ROUTER = "KubeRouterFailing"
+    POLICIES_IGNORED = "NetworkPolicyNotEnforced"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
     EVICTED_KEY = "EvictedKeyInUse"
@@ -168,6 +171,7 @@ NODE = "docs/runbook-nodes.md#a-node-is-not-ready"
 SET_ASIDE = "docs/runbook-nodes.md#a-node-was-set-aside"
 NOT_RECOVERED = "docs/runbook-nodes.md#a-workload-has-not-recovered-from-a-drain"
 NO_PODS = "docs/runbook-nodes.md#a-node-is-ready-but-does-not-work"
+NO_ENFORCEMENT = "docs/runbook-nodes.md#networkpolicies-are-not-enforced"
 NO_TRAFFIC = "docs/runbook-nodes.md#pod-networking-fails"
 NO_DNS = "docs/runbook-nodes.md#cluster-dns-is-down"
 ROLLOUT = "docs/runbook-salt.md#a-rollout-fails"
@@ -283,6 +287,9 @@ TABLE = {
     Cause.SANDBOX: Advice("", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS),
     Cause.PROXY: Advice("Services may fail on this node:", JOURNAL, NO_PODS),
     Cause.FLANNEL: Advice("Pods on this node may lose their network:", JOURNAL, NO_PODS),
+    Cause.NODE_BRIDGE: Advice("", RunnerCall("reboot {node}", "reboot"), NO_TRAFFIC),
+    Cause.ROUTER: Advice("NetworkPolicies may not hold on this node:", JOURNAL, NO_ENFORCEMENT),
+    Cause.POLICIES_IGNORED: Advice("", PLAN, NO_ENFORCEMENT),
     Cause.NODE_TRAFFIC: Advice(
         "", "salt {node} cmd.run 'ip route; nft list ruleset | grep -B 4 -wE \"drop|reject\"'", NO_TRAFFIC
     ),

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TypedDict, cast
 
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import downloads, runtime, workers
+from k8s_core.model.config.derive import downloads, kube_router, runtime, workers
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.config.sections import NodeSettings
 from k8s_core.model.config.types import Config, Download
@@ -69,6 +69,12 @@ class Target:
     node: workers.DeclaredNode
     release: str
     secrets: runtime.Secrets = field(default_factory=dict, repr=False)
+    enforces_by_default: bool = False  # what ``flannel:network_policy: auto`` means in this cluster
+
+    @property
+    def enforces(self) -> bool:
+        """Tell whether the node is to run kube-router."""
+        return kube_router.is_on(self.config, self.enforces_by_default)
 
     @property
     def settings(self) -> NodeSettings:
@@ -79,7 +85,7 @@ class Target:
         return workers.key(self.config, self.node.pool, *path)
 
     def downloads(self, arch: str) -> list[Download]:
-        return downloads.of_nodes(self.config, arch, self.release, self.node.pool)
+        return downloads.of_nodes(self.config, arch, self.release, self.node.pool, self.enforces_by_default)
 
     def runtime_version(self, machine: Machine) -> str:
         """Return the release of containerd that a machine is to run; "" if it is not known."""
@@ -88,13 +94,13 @@ class Target:
     @functools.cached_property
     def texts(self) -> dict[str, str]:
         """Return the files of the declared generation, by name."""
-        return workers.generation(self.config, self.node, self.release, self.secrets)
+        return workers.generation(self.config, self.node, self.release, self.secrets, self.enforces_by_default)
 
     @property
     def question(self) -> SurveyRequest:
         """Return the declared settings that the node needs to respond to the survey."""
         manifest = json.loads(self.texts[node_schema.MANIFEST])
-        manifest[node_schema.FLANNEL] = node_schema.FLANNEL in manifest
+        manifest |= {program: program in manifest for program in (node_schema.FLANNEL, node_schema.ROUTER_FIELD)}
         return cast(SurveyRequest, {key: manifest[key] for key in SurveyRequest.__annotations__})
 
     @property

@@ -10,7 +10,8 @@ from k8s_core.model.config import masking, node_schema
 from k8s_core.model.config.derive import election
 
 HIDDEN, NOT_SHOWN = "(not shown)", "changed (may be secret, not shown)"
-SHOWN = (node_schema.RUNTIME_UNIT, node_schema.RUNTIME_PROXY, node_schema.FLANNEL_VARIABLES, *node_schema.FLANNEL_FILES)
+SHOWN = (node_schema.RUNTIME_UNIT, node_schema.RUNTIME_PROXY, node_schema.FLANNEL_VARIABLES, *node_schema.NETWORK_FILES)
+PROGRAMS = (node_schema.KUBELET, node_schema.PROXY, node_schema.FLANNEL, node_schema.ROUTER, node_schema.ROUTER_GUARD)
 TOML_PAIR = re.compile(r' *"?([\w.-]+)"? += +(.*)')
 TOML_TABLE = re.compile(r' *\[["\']?[a-z_]+["\']?(\..*)?\]')
 PUBLIC_TOML_KEY = re.compile(
@@ -33,7 +34,7 @@ def public(name: str, text: str) -> str:
         )
     elif name == node_schema.RUNTIME_CONFIG or name.endswith("@hosts.toml"):
         text = "\n".join(filter(None, map(_toml_line, text.splitlines())))
-    elif name in (f"{program}.service" for program in (node_schema.KUBELET, node_schema.PROXY, node_schema.FLANNEL)):
+    elif name in (f"{program}.service" for program in PROGRAMS):
         text = re.sub(r"(?m)^ *#.*\n|(?<=--manifest-url)(?:.*\\\n)*.*", "", PRIVATE_UNIT_OPTION.sub(rf"\1={HIDDEN}", text))
     elif name not in SHOWN:  # a login in a URL is masked below
         text = "\n".join(f"server: {server}" for server in node_schema.SERVER.findall(text))

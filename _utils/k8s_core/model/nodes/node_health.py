@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, ROUTER, ROUTER_GUARD
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.controllers.causes import Cause
 from k8s_core.model.nodes.node_reports import Host, Machine, NodeObject
@@ -23,9 +23,10 @@ SANDBOX, NEW_POD, LOGS = "sandbox", "new pod", "logs"
 DECLARED_ADDRESS, PREPARED = "declared address", "prepared"
 POD_TRAFFIC, INBOUND, SERVICES, NAMES = "pod traffic", "inbound traffic", "Services", "names"
 LARGE_PACKETS, OTHER_FAMILY = "large packets", "dual stack"
-OF_TRAFFIC = (POD_TRAFFIC, SERVICES, INBOUND, LARGE_PACKETS, OTHER_FAMILY, NAMES)
+BRIDGE, POLICIES, ENFORCEMENT = "bridge", "policies", "enforcement"  # the last concerns a new pod
+OF_TRAFFIC = (POD_TRAFFIC, SERVICES, INBOUND, LARGE_PACKETS, OTHER_FAMILY, NAMES, ENFORCEMENT)
 OF_OBJECT = (READY, PRESSURE, NETWORK, IN_SERVICE, INITIALIZED)
-UNITS = (KUBELET, PROXY, FLANNEL, "containerd")  # whose exits count against a change
+UNITS = (KUBELET, PROXY, FLANNEL, ROUTER, "containerd")  # whose exits count against a change
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 OTHER_CNI_LIST = "its new pods get another network than that of flanneld"
@@ -41,6 +42,7 @@ class Stuck(str):
 
 NO_TABLE = Stuck("the nftables table of kube-proxy is gone, as after `nft flush ruleset`")
 NO_MASQUERADING = Stuck("the nftables table of flanneld is gone, as after `nft flush ruleset`, so pods reach nothing outside")
+NO_POLICY_RULES = Stuck("the firewall rules of kube-router are gone, so no NetworkPolicy is enforced")
 NO_CNI_LIST = Stuck("the CNI list of flanneld is gone, so no pod can start")
 
 
@@ -75,7 +77,7 @@ class NodeCheck(NamedTuple):
 
 
 RUNNING = (KUBELET, RUNTIME, READY)
-FORWARDS = (*RUNNING, ADDRESS, FORWARDING, NETWORK, FLANNEL)
+FORWARDS = (*RUNNING, ADDRESS, FORWARDING, NETWORK, FLANNEL, BRIDGE)
 CHECKS = {  # causes come before their symptoms
     DISK: NodeCheck(Impact.UNFIT, Cause.NODE_DISK_FULL),
     RUNTIME: NodeCheck(Impact.DOWN, Cause.KUBELET, "containerd"),
@@ -83,20 +85,25 @@ CHECKS = {  # causes come before their symptoms
     ADDRESS: NodeCheck(Impact.CUT_OFF, Cause.NODE_ADDRESS, cure=Cure.UPDATE),
     FORWARDING: NodeCheck(Impact.CUT_OFF, Cause.NODE_FORWARDING, cure=Cure.DEPLOY),
     FLANNEL: NodeCheck(Impact.UNFIT, Cause.FLANNEL, FLANNEL, (KUBELET, RUNTIME, ADDRESS)),
+    BRIDGE: NodeCheck(Impact.CUT_OFF, Cause.NODE_BRIDGE, needs=(KUBELET, RUNTIME)),
+    ROUTER: NodeCheck(Impact.UNFIT, Cause.ROUTER, ROUTER, (KUBELET, RUNTIME, ADDRESS)),
+    ROUTER_GUARD: NodeCheck(Impact.UNFIT, Cause.ROUTER, ROUTER_GUARD, (KUBELET, RUNTIME)),
     READY: NodeCheck(Impact.CUT_OFF, Cause.NODE_NOT_READY, needs=(KUBELET, RUNTIME, FLANNEL)),
     NETWORK: NodeCheck(Impact.CUT_OFF, Cause.NO_POD_NETWORK, needs=RUNNING),
     PROXY: NodeCheck(Impact.UNFIT, Cause.PROXY, PROXY, (KUBELET, RUNTIME)),
     PRESSURE: NodeCheck(Impact.UNFIT, Cause.NODE_PRESSURE, needs=RUNNING),
     IN_SERVICE: NodeCheck(Impact.UNFIT, Cause.NODE_OUT_OF_SERVICE, needs=RUNNING),
     INITIALIZED: NodeCheck(Impact.UNFIT, Cause.NODE_TAINTED, needs=RUNNING, cure=Cure.DEPLOY),
-    SANDBOX: NodeCheck(Impact.UNFIT, Cause.SANDBOX, needs=RUNNING),
-    NEW_POD: NodeCheck(Impact.UNFIT, Cause.SANDBOX, needs=(*RUNNING, SANDBOX)),
+    SANDBOX: NodeCheck(Impact.UNFIT, Cause.SANDBOX, needs=(*RUNNING, ROUTER)),
+    NEW_POD: NodeCheck(Impact.UNFIT, Cause.SANDBOX, needs=(*RUNNING, ROUTER, SANDBOX)),
     POD_TRAFFIC: NodeCheck(Impact.CUT_OFF, Cause.NODE_TRAFFIC, needs=FORWARDS),
     SERVICES: NodeCheck(Impact.CUT_OFF, Cause.NODE_TRAFFIC, needs=(*FORWARDS, PROXY, POD_TRAFFIC)),
     INBOUND: NodeCheck(Impact.CUT_OFF, Cause.NODE_TRAFFIC, needs=(*FORWARDS, POD_TRAFFIC, SERVICES)),
     LARGE_PACKETS: NodeCheck(Impact.UNFIT, Cause.NODE_MTU, needs=(*FORWARDS, POD_TRAFFIC, INBOUND)),
     OTHER_FAMILY: NodeCheck(Impact.UNFIT, Cause.NODE_TRAFFIC, needs=(*FORWARDS, POD_TRAFFIC, INBOUND)),
     NAMES: NodeCheck(Impact.UNFIT, Cause.NODE_NAMES, needs=(*FORWARDS, PROXY, POD_TRAFFIC, SERVICES)),
+    POLICIES: NodeCheck(Impact.UNFIT, Cause.ROUTER, ROUTER, (*RUNNING, ROUTER)),
+    ENFORCEMENT: NodeCheck(Impact.UNFIT, Cause.ROUTER, ROUTER, (*RUNNING, ROUTER, POLICIES)),
     LOGS: NodeCheck(Impact.IMPAIRED, Cause.NODE_UNREACHABLE, needs=(*RUNNING, ADDRESS)),
     POD_RULES: NodeCheck(Impact.IMPAIRED, Cause.NODE_POD_RULES, needs=(KUBELET, RUNTIME)),
     SWAP: NodeCheck(Impact.RISK, Cause.NODE_SETTING, "mount.swaps", bars_start=True),

@@ -40,6 +40,7 @@ class SurveyRequest(TypedDict):
     ipv6: bool  # pods have IPv6 addresses
     adopts_runtime: bool  # the formula also manages a containerd that was there before
     flanneld: bool  # the formula runs it. Without it, the MANIFEST lacks this field
+    kube_router: bool  # likewise
 
 
 class Runtime(TypedDict):
@@ -58,6 +59,7 @@ class Trip(TypedDict):
     peer: str  # the node of the pod that was to be reached; "" for a Service
     peer_namespace: str
     error: str
+    is_linked: bool | None  # the peer has responded, if only to a ping. None unless the formula's Flannel leads there
 
 
 class Vitals(TypedDict):
@@ -114,6 +116,7 @@ class Machine(Host):
     static_pods: list[str]  # the manifests that it runs
     unprepared: list[str]  # what ``runtime.sls`` would change
     transport: str  # what the flanneld of the good generation must share with the other nodes; "" without flanneld
+    enforces: bool  # the good generation has kube-router
     other_network: list[str]  # the CNI lists and the bridge of pod networks that are not the formula's
     rival_list: str  # the CNI list that the runtime prefers to that of a running flanneld, or ""
     has_plugin_update: bool  # its copies of the CNI plugins differ from their package, or have not passed their gate

@@ -9,7 +9,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TypedDict
 
 from k8s_core.model.nodes.check import CheckResult, Failed, NotChecked, Passed, Results, failed, passed
-from k8s_core.model.nodes.node_health import INBOUND, LARGE_PACKETS, NAMES, OF_TRAFFIC, OTHER_FAMILY, POD_TRAFFIC, SERVICES
+from k8s_core.model.nodes.node_health import (
+    ENFORCEMENT,
+    INBOUND,
+    LARGE_PACKETS,
+    NAMES,
+    OF_TRAFFIC,
+    OTHER_FAMILY,
+    POD_TRAFFIC,
+    SERVICES,
+)
 from k8s_core.model.nodes.node_reports import Trip
 
 ALL_NAMESPACES = "*"  # among the restricted ones: a policy applies to the whole cluster
@@ -24,6 +33,7 @@ SUMMARIES = {
     NAMES: "its pods resolve no names",
     LARGE_PACKETS: "its pods cannot send full-sized packets, so an MTU is wrong",
     OTHER_FAMILY: "its pods reach no pod on another node by their second address",
+    ENFORCEMENT: "NetworkPolicies do not apply to its new pods",
 }
 INBOUND_SUMMARIES = {
     POD_TRAFFIC: "no pod on another node reaches its pods",
@@ -44,6 +54,7 @@ class TrafficOrder(TypedDict):
     """Tells a node where its test pod is to send packets."""
 
     pod: str  # its UID
+    addresses: list[str]  # its own
     service: str  # the address of the Service ``kubernetes``
     peers: list[Peer]
 
@@ -82,6 +93,22 @@ def is_restricted(trip: Trip, restricted: Collection[str]) -> bool:
     return any(namespace in restricted for namespace in (ALL_NAMESPACES, trip["namespace"], trip["peer_namespace"]))
 
 
+def by_ping(trips: Trips, restricted: Collection[str]) -> dict[str, list[Trip]]:
+    """Return the trips with a ping in the place of each connection that a policy may have stopped. No policy excuses a ping."""
+
+    def judged(trip: Trip) -> Trip:
+        if not (trip["error"] and is_restricted(trip, restricted)) or trip["is_linked"] is None:
+            return trip
+        return trip | {"error": "" if trip["is_linked"] else f"{trip['error']}, and no ping"}
+
+    return {name: [*map(judged, own)] for name, own in trips.items()}
+
+
+def is_excused(trip: Trip, restricted: Collection[str]) -> bool:
+    """Tell whether a trip has failed, and a policy may explain that."""
+    return bool(trip["error"]) and trip["is_linked"] is None and is_restricted(trip, restricted)
+
+
 def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collection[str]) -> dict[str, Results]:
     """
     Return the ``results`` of the user's own pods, for which there is no baseline.
@@ -90,7 +117,7 @@ def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collect
     the ``troubled``, reaches no Service, or is reached by none of several nodes.
     """
     telling = {
-        name: [trip for trip in own if not (trip["error"] and is_restricted(trip, restricted))] for name, own in trips.items()
+        name: [trip for trip in own if not is_excused(trip, restricted)] for name, own in by_ping(trips, restricted).items()
     }
     by_node = results(telling)
     senders = collections.Counter(peer for _, peer in {(name, trip["peer"]) for name, trip in _each(telling)})
@@ -116,8 +143,16 @@ def explained(own: Results, witnesses: Sequence[Results], have_broken: bool, has
         reasons |= dict.fromkeys((*BETWEEN_PODS, NAMES), "the nodes at the other end have stopped working")
     if has_new_policy:
         allowed = {check for other in witnesses for check in passed(other)}
-        reasons |= dict.fromkeys(own.keys() - allowed - {LARGE_PACKETS}, "a NetworkPolicy has changed in the meantime")
+        reasons |= dict.fromkeys(
+            own.keys() - allowed - {LARGE_PACKETS, ENFORCEMENT}, "a NetworkPolicy has changed in the meantime"
+        )
     return own | {check: NotChecked(reasons[check]) for check in failed(own) if check in reasons}
+
+
+def before_enforcement(own: Results, policies: str | None) -> Results:
+    """Return the results of a node that has just got kube-router, with NotChecked for what dormant ``policies`` may forbid."""
+    checks = {SERVICES, NAMES} & failed(own).keys() if policies != NO_POLICIES else ()
+    return own | dict.fromkeys(checks, NotChecked("a NetworkPolicy now applies to the test pod"))
 
 
 def is_new_policy(before: str | None, after: str | None) -> bool:
@@ -127,9 +162,9 @@ def is_new_policy(before: str | None, after: str | None) -> bool:
 
 def tolerated(own: Results, passed_elsewhere: Collection[str], policies: str | None, has_flannel: bool) -> dict[str, str]:
     """Return the failures of a new node's traffic that may be normal in this cluster. Such a node has no baseline."""
-    required = set[str]()
+    required = {ENFORCEMENT}
     if policies == NO_POLICIES and SERVICES in passed_elsewhere:
         required |= {POD_TRAFFIC, INBOUND, SERVICES, *passed_elsewhere}
-    if policies == NO_POLICIES and has_flannel:  # the formula's own pod network lets all packets pass
+    if has_flannel:  # the formula's own pod network lets at least pings pass
         required |= {*BETWEEN_PODS}
     return {check: error for check, error in failed(own).items() if check in OF_TRAFFIC and check not in required}

@@ -132,7 +132,7 @@ def _unread(cfg: Shared, own: NodeSettings) -> Notes:
     for name, content in files.items():
         if _is_source(content):
             yield (name,), "is the file's content, not its source. Read a file with Jinja's import_text or import_yaml."
-        elif name in CONFIGURATIONS or (cfg["flannel"]["managed"] and name in node_schema.FLANNEL_FILES):
+        elif name in CONFIGURATIONS or (cfg["flannel"]["managed"] and name in node_schema.NETWORK_FILES):
             continue
         elif isinstance(content, dict) and {*content} & {*fields.SOURCES} and {*content} <= {*fields.SOURCES, "mode", "reload"}:
             yield (name,), f"would be written as YAML with the key {next(iter(content))}. {fields.SOURCE_ADVICE}"

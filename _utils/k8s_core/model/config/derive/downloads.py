@@ -4,9 +4,9 @@ import re
 from typing import Literal
 
 from k8s_core.model.config import sections
-from k8s_core.model.config.derive import flannel, runtime, workers
+from k8s_core.model.config.derive import flannel, kube_router, runtime, workers
 from k8s_core.model.config.derive.releases import unsupported
-from k8s_core.model.config.node_schema import FLANNEL
+from k8s_core.model.config.node_schema import FLANNEL, ROUTER
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Component, Components, Download, Releases
@@ -14,7 +14,9 @@ from k8s_core.model.util import messages
 
 ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
 CONTAINERD_TOOLS = ("containerd", "containerd-shim-runc-v2", "ctr")
-RUNTIME_FILE = re.compile(r"containerd-\d[\w.+-]+-linux-\w+\.tar\.gz|(runc|flanneld)-\d[\w.+-]+\.[a-z]\w+")  # as in pins
+RUNTIME_FILE = re.compile(  # as in pins
+    r"(containerd-\d[\w.+-]+-linux-|kube-router_\d[\w.+-]+_linux_)\w+\.tar\.gz|(runc|flanneld)-\d[\w.+-]+\.[a-z]\w+"
+)
 
 
 def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
@@ -25,12 +27,13 @@ def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
     return [*downloads, _row(cfg, arch, components.get("etcd"), "etcd", "etcd", source, f"{base}/SHA256SUMS")]
 
 
-def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "") -> list[Download]:
+def of_nodes(cfg: Shared, arch: str, release: str, pool: str = "", enforces_by_default: bool = True) -> list[Download]:
     """Return the downloads of a pool's nodes. They get no links, and are stored apart from the control plane's releases."""
     own: Shared = {**cfg, "release": release, "release_dir": cfg["worker"]["release_dir"]}
     settings, key = workers.settings(cfg, pool), f"{PILLAR}:worker:release_dir"
     result = [_binary(own, arch, None, name) for name in workers.programs(settings)]
     result += [_runtime(own, arch, pool, name) for name in runtime.releases(settings)]
+    result += [_kube_router(own, arch)] if kube_router.is_on(cfg, enforces_by_default) else []
     result += [_flannel(own, arch)] if cfg["flannel"]["managed"] else []
     return [{**row, "directory_key": key, "homes": [], "links": {}} for row in result]
 
@@ -44,6 +47,18 @@ def _flannel(cfg: Shared, arch: str) -> Download:
         "source": f"{cfg['flannel']['mirror']}/v{release}/{FLANNEL}-{arch}",
         "directory": flannel.directory(cfg),
         "mirror_key": f"{flannel.KEY}:mirror",
+    }
+
+
+def _kube_router(cfg: Shared, arch: str) -> Download:
+    settings = cfg["flannel"]["kube_router"]
+    base, file = f"{settings['mirror']}/v{settings['release']}", f"{ROUTER}_{settings['release']}_linux_{arch}.tar.gz"
+    return {
+        **_row(cfg, arch, None, "binaries", ROUTER, f"{base}/{file}", f"{base}/checksums.txt"),
+        "program": _program(ROUTER, settings["release"], arch),
+        "directory": kube_router.directory(cfg),
+        "mirror_key": f"{flannel.KEY}:kube_router:mirror",
+        "members": {ROUTER: ROUTER},
     }
 
 

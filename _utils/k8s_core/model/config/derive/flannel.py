@@ -5,10 +5,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import suppress
+from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import election
 from k8s_core.model.config.grammar import flags
 from k8s_core.model.config.grammar.kinds import Path
-from k8s_core.model.config.node_schema import CNI_TEMPLATE, FLANNEL, FLANNEL_FILES, FLANNEL_VARIABLES, NET_CONF
+from k8s_core.model.config.node_schema import CNI_TEMPLATE, FLANNEL, FLANNEL_VARIABLES, NET_CONF
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import NodeSettings, Shared
 from k8s_core.model.formats import systemd
@@ -118,13 +119,15 @@ def errors(cfg: Shared) -> Iterator[str]:
 def errors_of_settings(cfg: Shared, own: NodeSettings) -> Iterator[tuple[Path, str]]:
     """Yield what is wrong with flanneld's files in the settings of some nodes, each with its path below them."""
     files = own["files"]
-    for name in (name for name in FLANNEL_FILES if name not in files):
+    for name in (name for name in node_schema.NETWORK_FILES if name not in files):
         yield ("files", name), f"{KEY}:managed needs this file on every node. Remove the null."
     for name in (NET_CONF, CNI_TEMPLATE):
         if name in files and not _is_json_object(election.parsed(files[name])):
             yield ("files", name), "expected a dictionary, or the text of a JSON object."
-    if FLANNEL_VARIABLES in files:
-        yield ("files", FLANNEL_VARIABLES), "the formula writes this file. Choose another name."
+    for name in (
+        name for name in (FLANNEL_VARIABLES, node_schema.ROUTER_KUBECONFIG, node_schema.ROUTER_VARIABLES) if name in files
+    ):
+        yield ("files", name), "the formula writes this file. Choose another name."
     document = election.parsed(files.get(NET_CONF))
     for field in map(str, document) if isinstance(document, Mapping) else ():
         if key := DERIVED.get(field.lower()):

@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 import yaml
 
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import election, flannel, runtime
+from k8s_core.model.config.derive import election, flannel, kube_router, runtime
 from k8s_core.model.config.grammar import flags
-from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, Marks
+from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY, ROUTER, Marks
 from k8s_core.model.config.parse import fields, placeholders
 from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import NodeSettings, Shared
@@ -153,7 +153,7 @@ def filled(cfg: Shared, value: Any, name: str, address: str, url: str) -> Any:
 
 def texts(cfg: Shared, name: str, address: str, url: str) -> dict[str, str]:
     """Return the files of a worker that is set up by hand, by name. Only declared nodes get the formula's flanneld."""
-    excluded = node_schema.FLANNEL_FILES if cfg["flannel"]["managed"] else ()
+    excluded = node_schema.NETWORK_FILES if cfg["flannel"]["managed"] else ()
     files = {file: content for file, content in cfg["worker"]["files"].items() if file not in excluded}
     return _rendered(*filled(cfg, [files, cfg["worker"]["flags"]], name, address, url))
 
@@ -202,7 +202,9 @@ def gets_reservation(node: DeclaredNode, own: NodeSettings, kubelet: Mapping[str
     return node.is_controller and not RESERVATION.search(str([*kubelet, *own["flags"], own["files"]["kubelet.service"]]))
 
 
-def generation(cfg: Config, node: DeclaredNode, release: str, secrets: runtime.Secrets) -> dict[str, str]:
+def generation(
+    cfg: Config, node: DeclaredNode, release: str, secrets: runtime.Secrets, enforces_by_default: bool = False
+) -> dict[str, str]:
     """Return the files of a declared node. Its units name the binaries of the release, so a rollback of files covers those."""
     own, url, directory = settings(cfg, node.pool), server(cfg, node.minion), f"{cfg['worker']['release_dir']}/{release}/bin"
     files, arguments = filled(cfg, [own["files"], own["flags"]], node.name, node.address, url)
@@ -212,10 +214,9 @@ def generation(cfg: Config, node: DeclaredNode, release: str, secrets: runtime.S
         files["kubelet.yaml"] = {**kubelet, "registerWithTaints": taints}
         if gets_reservation(node, own, kubelet):
             files["kubelet.yaml"]["systemReserved"] = RESERVED
+    enforces = kube_router.is_on(cfg, enforces_by_default)
     if cfg["flannel"]["managed"]:
-        unit = command(FLANNEL).sub(f"ExecStart={flannel.directory(cfg)}/{FLANNEL}", files[f"{FLANNEL}.service"])
-        unit = _with_flags(unit, filled(cfg, flannel.arguments(cfg, node.addresses), node.name, node.address, url))
-        files |= {f"{FLANNEL}.service": unit, **flannel.texts(cfg, files, node.name)}
+        files = _with_network(cfg, node, files, enforces)
     result = _rendered(files, arguments | ({"node-ip": node.addresses} if node.addresses[1:] else {}))
     for program in programs(own):
         result[f"{program}.service"] = command(program).sub(f"ExecStart={directory}/{program}", result[f"{program}.service"])
@@ -232,9 +233,28 @@ def generation(cfg: Config, node: DeclaredNode, release: str, secrets: runtime.S
     }
     if cfg["flannel"]["managed"]:
         manifest[FLANNEL] = {"directory": flannel.directory(cfg), "transport": flannel.transport(cfg, own)}
+    if enforces:
+        facts = {"directory": kube_router.directory(cfg), "programs": kube_router.programs(cfg)}
+        manifest[node_schema.ROUTER_FIELD] = facts | {"is_default": enforces_by_default}
+        result |= kube_router.texts(cfg, url)
     own = own.copy()
     own["containerd"] = filled(cfg, own["containerd"], node.name, node.address, server(cfg, node.minion))
     return {**result, **runtime.texts(cfg, own, secrets, url), node_schema.MANIFEST: json.dumps(manifest) + "\n"}
+
+
+def _with_network(cfg: Config, node: DeclaredNode, files: Mapping[str, Any], enforces: bool) -> dict[str, Any]:
+    """Return a node's files with those of flanneld completed, and those of kube-router completed or left out."""
+    result = {name: content for name, content in files.items() if enforces or name not in node_schema.ROUTER_FILES}
+    units = {FLANNEL: (flannel.directory(cfg), flannel.arguments(cfg, node.addresses))}
+    if enforces:
+        units[ROUTER] = kube_router.directory(cfg), kube_router.arguments(cfg)
+        result[node_schema.CNI_TEMPLATE] = kube_router.with_own_ipam(election.parsed(files[node_schema.CNI_TEMPLATE]))
+    for program, (directory, arguments) in units.items():
+        unit = command(program).sub(f"ExecStart={directory}/{program}", files[f"{program}.service"])
+        result[f"{program}.service"] = _with_flags(
+            unit, filled(cfg, arguments, node.name, node.address, server(cfg, node.minion))
+        )
+    return result | flannel.texts(cfg, result, node.name)
 
 
 def command(program: str) -> re.Pattern[str]:

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from k8s_core.model.config.grammar import kinds
 from k8s_core.model.config.grammar.kinds import Error, Path, Place, Table, TableEntry, ValueKind
-from k8s_core.model.config.node_schema import FLANNEL_FILES
+from k8s_core.model.config.node_schema import NETWORK_FILES
 from k8s_core.model.config.parse import fields, limits, placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS
 from k8s_core.model.config.sections import TABLE, Declared, NodeSettings
@@ -22,7 +22,7 @@ def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, li
     if is_pinned_to_former_runc(known["worker"]["runtime"]["runc_release"], pillar):
         known["worker"]["runtime"]["runc_release"] = FORMER_RUNC
     if not fields.value_at(pillar, "flannel", "managed"):
-        known["worker"]["files"] = {name: file for name, file in known["worker"]["files"].items() if name not in FLANNEL_FILES}
+        known["worker"]["files"] = {name: file for name, file in known["worker"]["files"].items() if name not in NETWORK_FILES}
     cfg = _laid(known, {key: value for key, value in pillar.items() if key != "pools"}, TABLE, place)
     common = {key: cfg["worker"][key] for key in NodeSettings.__annotations__} | {"labels": {}, "taints": [], "batch_size": ""}
     pools = pillar.get("pools", {})

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from k8s_core.model.config import node_schema, sections
-from k8s_core.model.config.derive import flannel, runtime, workers
+from k8s_core.model.config.derive import flannel, kube_router, runtime, workers
 from k8s_core.model.config.derive.workers import CONTROLLERS, DeclaredNode
 from k8s_core.model.config.grammar import values
 from k8s_core.model.config.grammar.kinds import Path
@@ -54,6 +54,7 @@ def errors(cfg: Shared) -> Iterator[str]:
         yield from _repeated(f"{PILLAR}:pools:{pool}", content["taints"])
     if any(node.is_controller for node in members.values()):
         yield from _collisions(cfg)
+    yield from kube_router.errors(cfg)
     if cfg["flannel"]["managed"]:
         yield from (*flannel.errors(cfg), *_without_tunnel_address(cfg, members.values()))
 
@@ -118,8 +119,8 @@ def _files(cfg: Shared, own: NodeSettings) -> Iterator[tuple[Path, str]]:
             yield ("files", name), "declared nodes need this file. Remove the null."
     for name in (name for name in (node_schema.MANIFEST, node_schema.RUNTIME_CONFIG) if name in files):
         yield ("files", name), f"the formula writes this file. containerd's configuration is {PILLAR}:worker:containerd."
-    has_flannel = cfg["flannel"]["managed"] and f"{node_schema.FLANNEL}.service" in files
-    for program in [*workers.programs(own), *([node_schema.FLANNEL] if has_flannel else [])]:
+    network = (node_schema.FLANNEL, node_schema.ROUTER) if cfg["flannel"]["managed"] else ()
+    for program in [*workers.programs(own), *(name for name in network if f"{name}.service" in files)]:
         if not workers.command(program).search(str(files[f"{program}.service"])):
             error = f"needs a line that begins with `ExecStart={program}`, where the release's path goes."
             yield ("files", f"{program}.service"), error
