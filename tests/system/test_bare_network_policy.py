@@ -34,7 +34,8 @@ def cluster(bare_shared):
 
 def first_request(cluster, namespace, name, hook=False):
     """Start a pod whose first act is a request to the lab's mirror, and return its outcome and how long it took."""
-    request = f"timeout 30 wget -qO/dev/null {worker.ROUTER_MIRROR}/v{addons.ROUTER}/checksums.txt 2>/dev/null && echo passed || echo refused"
+    url = f"{worker.ROUTER_MIRROR}/v{addons.ROUTER}/checksums.txt"
+    request = f"timeout 30 wget -qO/dev/null {url} 2>/dev/null && echo passed || echo refused"
     script = f"began=$(date +%s); outcome=$({request}); echo $outcome $(($(date +%s) - began))"
     container = {"name": "first", "image": worker.POD_IMAGE, "command": ["sh", "-c", script]}
     if hook:
