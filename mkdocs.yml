@@ -48,6 +48,7 @@ nav: # A page has no label here, so that the sidebar shows its title.
   - Pods:
       - docs/workers.md
       - docs/pod-network.md
+      - docs/network-policy.md
       - docs/dns.md
       - docs/runtime.md
       - docs/add-ons.md

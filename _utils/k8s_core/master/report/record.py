@@ -92,6 +92,8 @@ class Recorder:
         record.update(cast(Record, result.fields))
         if result.summary:
             record["summary"] = result.summary
+        if result.pending and record.get("what") == "rollout":
+            record.pop("summary", None)  # that the controllers are healthy, which would pass for the verdict on the cluster
         if result.pending:
             record["pending"] = result.pending
         if result.unrenewed:
