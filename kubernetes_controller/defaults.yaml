@@ -727,7 +727,7 @@ worker:
       }
 
       await() {
-        until is_synced; do kill -0 "$MAINPID" && sleep 0.2 || exit; done
+        until is_synced; do kill -0 "$MAINPID" 2>/dev/null && sleep 0.2 || exit; done
       }
 
       case $1 in

@@ -48,12 +48,12 @@ def _rules(program: str, *chain: str) -> str:
 def _staleness(chains: int) -> str:
     """Compare the number of chains with that of the policies. A kube-router that has lost the API keeps running."""
     try:
-        policies = registration.get(POLICIES, ROUTER_PAIR, headers={"Accept": HEADS}, whole_s=registration.BRIEF_S)["items"]
+        listing = registration.get(POLICIES, ROUTER_PAIR, headers={"Accept": HEADS}, whole_s=registration.BRIEF_S, most_mib=8)
     except ApiError as exc:
         return f"kube-router learns of no change, as the API refuses it: {exc.reason}" if exc.status in (401, 403) else ""
     except (FormulaError, OSError, ValueError):  # other checks report the API
         return ""
-    count = sum(time.time() - clock.epoch(policy["metadata"]["creationTimestamp"]) > SYNC_S for policy in policies)
+    count = sum(time.time() - clock.epoch(policy["metadata"]["creationTimestamp"]) > SYNC_S for policy in listing["items"] or ())
     return f"kube-router has rules for {chains} of {count} NetworkPolicies" if chains < count else ""
 
 
