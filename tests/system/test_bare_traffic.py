@@ -7,7 +7,7 @@ import pytest
 from kclab import addons, worker
 
 from tests.support import TIMEOUT_S
-from tests.support.nodes import busy, database, firewall, webhook
+from tests.support.nodes import busy, database, firewall, policies, webhook
 from tests.support.nodes.kubelets import objects, pids
 from tests.support.nodes.two_workers import (
     WORKERS,
@@ -151,6 +151,14 @@ def test_status_names_the_node_whose_firewall_drops_forwarded_packets(cluster):
     finally:
         shell(cluster, "worker-1", firewall.REMOVE)
     assert problems(cluster) == set()
+
+
+def test_policy_lets_only_the_named_client_pass(cluster):
+    try:
+        policies.install(cluster)
+        policies.assert_enforced(cluster)
+    finally:
+        cluster.kubectl("delete", "namespace", policies.NAMESPACE)
 
 
 def test_default_deny_policies_raise_no_alarm(cluster):
