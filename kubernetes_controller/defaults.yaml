@@ -661,9 +661,8 @@ worker:
       END
       }
 
-      element() { # VERB DIRECTION ADDRESS
-        case $3 in *:*) family=6 ;; *) family=4 ;; esac
-        nft "$1 element $hold $2$family { $3 }"
+      family() {
+        case $1 in *:*) echo 6 ;; *) echo 4 ;; esac
       }
 
       refuse() {
@@ -687,17 +686,21 @@ worker:
           policies='"Ingress" "Egress"'
         for direction in $(echo "$policies" | grep -oE '"(In|E)gress"' | tr -d '"' | sort -u); do
           for own in $(echo "$result" | grep -oE '"address": *"[0-9a-f.:]+' | sed 's/.*"//'); do
-            element add "$direction" "$own" || refuse 'kube-router-guard does not run, so this pod cannot be held'
+            nft "add element $hold $direction$(family "$own") { $own }" || refuse 'kube-router-guard does not run'
           done
         done
         echo "$result"
       }
 
-      release() { # ADDRESS...
+      # Once this node has a pod's rules, the other nodes get one more second for theirs.
+      release() {
         rules=$(forwarding_rules)
         for own; do
-          case $rules in *" -s $own/"*) element delete Ingress "$own"; element delete Egress "$own" ;; esac
-        done 2>/dev/null
+          case $rules in *" -s $own/"*) ;; *) continue ;; esac
+          for set in "Ingress$(family "$own")" "Egress$(family "$own")"; do
+            nft "delete element $hold $set { $own }; add element $hold $set { $own timeout 1s }" 2>/dev/null
+          done
+        done
       }
 
       guard() {
@@ -711,7 +714,7 @@ worker:
             systemctl try-restart --no-block kube-router
           fi
           case $table in
-            *expires*) release $(echo "$table" | grep -oE '[0-9a-f.:]+ expires' | cut -d' ' -f1 | sort -u); sleep 0.2 ;;
+            *[0-9a-f]' expires'*) release $(echo "$table" | grep -oE '[0-9a-f.:]+ expires' | cut -d' ' -f1 | sort -u); sleep 0.2 ;;
             *) sleep 1 ;;
           esac
         done

@@ -39,8 +39,8 @@ def first_request(cluster, namespace, name, hook=False):
     script = f"began=$(date +%s); outcome=$({request}); echo $outcome $(($(date +%s) - began))"
     container = {"name": "first", "image": worker.POD_IMAGE, "command": ["sh", "-c", script]}
     if hook:
-        container["lifecycle"] = {"postStart": {"exec": {"command": ["sh", "-c", f"({script}) >/tmp/outcome"]}}}
-        container["command"] = ["sh", "-c", "until [ -s /tmp/outcome ]; do sleep 1; done; cat /tmp/outcome; sleep 2"]
+        container["lifecycle"] = {"postStart": {"exec": {"command": ["sh", "-c", f"({script}) >/outcome"]}}}
+        container["command"] = ["sh", "-c", "until [ -s /outcome ]; do sleep 1; done; cat /outcome; sleep 2"]
     spec = {"containers": [container], "restartPolicy": "Never", "nodeName": "worker-1"}
     policies.apply(cluster, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec})
     cluster.kubectl(

@@ -40,7 +40,7 @@ def cluster(bare_shared):
 
 
 def unpinned(**keys):
-    return {"binaries": {"checksums": {FLANNELD_PIN: None}}, **keys}
+    return {"binaries": {"checksums": {FLANNELD_PIN: None, addons.ROUTER_ARCHIVE: None}}, **keys}
 
 
 def recorded(cluster):
@@ -59,6 +59,7 @@ def test_first_deploy_pins_every_program_without_a_warning(cluster):
     names = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "kubelet", "kube-proxy")
     paths = {name: mirror / KUBERNETES / name for name in names}
     paths |= {"etcd": next(mirror.glob(f"etcd/v{master.ETCD_RELEASE}/*.tar.gz")), "flanneld": addons.flanneld(addons.FLANNEL)}
+    paths["kube-router"] = addons.kube_router()
     assert recorded(cluster) == {name: hashlib.sha256(path.read_bytes()).hexdigest() for name, path in paths.items()}
     assert "Not verified" not in cluster.first_output
 

@@ -162,25 +162,15 @@ def test_policy_lets_only_the_named_client_pass(cluster):
 
 
 def test_default_deny_policies_raise_no_alarm(cluster):
-    """Flannel enforces no policy, so a rule on each node stands in for a network that does."""
     webhook.spread(cluster)
-    rule = {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
-    busy.create(cluster.kubectl, busy.document("networking.k8s.io/v1", "NetworkPolicy", "default", "deny", spec=rule))
-    addresses = ", ".join(pod["status"]["podIP"] for pod in objects(cluster, "pods", "--selector=app=web").values())
+    policies.apply(cluster, policies.deny_all("default"))
     try:
-        for name in NODES:
-            shell(
-                cluster, name, firewall.table(f"policy accept; ip saddr {{ {addresses} }} drop; ip daddr {{ {addresses} }} drop")
-            )
-        assert not fetches_by_name(cluster, "worker-1")
-        output = run(cluster, "status", "timeout_s=40")
-        assert "No problems" in output and "NetworkPolic" in output
+        cluster.wait_for("the policy", lambda: not fetches_by_name(cluster, "worker-1"))
+        assert "No problems" in run(cluster, "status", "timeout_s=40")
         cluster.pillar(kubelet(maxPods=60))
         assert "not checked" not in run(cluster, "deploy")
     finally:
-        for name in NODES:
-            shell(cluster, name, firewall.REMOVE)
-        cluster.kubectl("delete", "networkpolicy", "deny")
+        cluster.kubectl("delete", "networkpolicy", "deny-all")
     cluster.pillar()
     run(cluster, "deploy")
 

@@ -11,8 +11,8 @@ NAMESPACE, PORT = "guarded", 8080
 CLIENTS = ("named", "other")
 SERVE = f"trap 'sleep 3; exit' TERM; echo ok >/index.html; httpd -f -p {PORT} -h / & wait"
 # Each request leaves a line on the node, so that the lines of all pods outlast them.
-FETCH = f'timeout 8 wget -qO/dev/null "http://$SERVICE:{PORT}/" 2>/tmp/error'
-REQUEST = f'{FETCH} && echo passed || echo "failed $(date +%T) $(cat /tmp/error)"'
+FETCH = f'timeout 8 wget -qO/dev/null "http://$SERVICE:{PORT}/" 2>/error'
+REQUEST = f'{FETCH} && echo passed || echo "failed $(date +%T) $(cat /error)"'
 ASK = f"trap exit TERM; while :; do ({REQUEST}) >>/log/$APP; sleep 0.3; done"
 LOGS = "/var/log/guarded"
 
@@ -101,6 +101,7 @@ def assert_enforced(cluster, families=1):
     """The named client passes and the other one does not: on its own node, across nodes, and through the Service."""
     for app in (*CLIENTS, "server"):
         assert sorted(pod["spec"]["nodeName"] for pod in pods(cluster, app).values()) == WORKERS
+    cluster.wait_for("the rules of new pods", lambda: all(reached(cluster, "named")))
     trips = 2 * 3 * families
     assert (reached(cluster, "named"), reached(cluster, "other")) == ([True] * trips, [False] * trips)
 
