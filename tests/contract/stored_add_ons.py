@@ -102,9 +102,12 @@ DNS_SITUATIONS: dict[str, Callable[[Cluster], None]] = {
 }
 
 
-def flannel_files(directory: Path) -> dict[str, str]:
-    """Return the generation that the master declares for a worker with Flannel."""
-    return found(directory, flannel={"managed": True}).run("deploy", test=True).runs[0].nodes["w1"].target.texts
+def flannel_files(directory: Path, manifest: str = "") -> dict[str, str]:
+    """Return the generation that the master declares for a worker with Flannel. A release may have left it a ``manifest``."""
+    cluster = found(directory, flannel={"managed": True})
+    for path in directory.glob("**/hosts/*/kubernetes_worker/node.json") if manifest else ():
+        path.write_text(json.dumps(json.loads(manifest) | {"name": path.parent.parent.name}))
+    return cluster.run("deploy", test=True).runs[0].nodes["w1"].target.texts
 
 
 def main() -> None:

@@ -107,6 +107,6 @@ def test_undone_change_of_dns_is_still_known(cluster, inherit_dns):
 
 def test_generation_with_flannel_is_what_the_same_pillar_declares_now(stored, tmp_path, monkeypatch):
     """Any difference restarts flanneld or the kubelet, which CHANGELOG.md would have to announce."""
-    texts = script.flannel_files(tmp_path / "pki")
     monkeypatch.setattr(layout, "HOME", str(stored / "flannel"))
+    texts = script.flannel_files(tmp_path / "pki", layout.read("good")[node_schema.MANIFEST])
     assert f"{node_schema.FLANNEL}.service" in texts and layout.read("good") == texts

@@ -157,8 +157,11 @@ def test_flanneld_is_pinned_by_the_mirrors_file_and_marked_as_not_verified(node,
         mirror.files[f"/v1.37.2/bin/linux/amd64/{name}.sha256"] = digest(name.encode()).encode()
     mirror.files["/v0.28.11/flanneld-amd64"] = program = b"\x7fELF flanneld"
     base = mirror.row("x", "/")["source"].rpartition("/")[0]
-    pillar = {"workers": {"w1": "10.8.0.201"}, "flannel": {"managed": True, "mirror": base}}
+    archive = "kube-router_2.12.1_linux_amd64.tar.gz"
+    mirror.files["/v2.12.1/checksums.txt"] = f"{digest(b'other')}  other.tar.gz\n{digest(b'router')}  {archive}\n".encode()
+    pillar = {"workers": {"w1": "10.8.0.201"}, "flannel": {"managed": True, "mirror": base, "kube_router": {"mirror": base}}}
     text = commands_pins.text(node.run(commands_pins.collect, cluster(pillar), {"amd64"}, None), "Digests")
     assert f"flanneld-0.28.11.amd64: sha256:{digest(program)} # not verified, as no checksum is published" in text
+    assert f"{archive}: sha256:{digest(b'router')} # not verified" in text
     pinned = cluster(pillar, yaml.safe_load(text)["kubernetes_controller"])
     assert downloads.of_nodes(pinned, "amd64", "1.37.2")[-1]["checksum"] == f"sha256:{digest(program)}"
