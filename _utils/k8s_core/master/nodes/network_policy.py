@@ -27,7 +27,8 @@ def _is_enforced(run: Run) -> bool:
 
 def effective(run: Run, restricted: Sequence[str]) -> Sequence[str]:
     """Return those of the namespaces with policies in which a policy can explain a lost packet."""
-    return () if run.config["flannel"]["managed"] and not _is_enforced(run) else restricted
+    is_idle = run.config["flannel"]["managed"] and not (_is_enforced(run) or any(map(is_beginning, run.nodes)))
+    return () if is_idle else restricted
 
 
 def errors(run: Run) -> Iterator[tuple[str, str]]:

@@ -293,6 +293,13 @@ def test_question_is_no_failure():
     assert ("FAILED" in text, recorder.record["retcode"]) == (False, 1)
 
 
+def test_rollout_that_leaves_a_problem_calls_nothing_healthy(recorder):
+    master_step(recorder, Result(summary="The controller is up to date and healthy."))
+    master_step(recorder, Result(pending="leaves a problem on w2"))
+    recorder.end(Outcome.OK, BEGAN + 9)
+    assert summary.verdict(recorder.record) == "The rollout leaves a problem on w2."
+
+
 def test_pending_run_has_not_succeeded(recorder):
     master_step(recorder, Result(pending="waits for workers", warnings=["To update worker-2:\n  scp a b"]))
     text = end(recorder)
