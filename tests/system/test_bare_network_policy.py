@@ -131,7 +131,8 @@ def test_update_and_renewal_fail_no_allowed_request_and_pass_no_forbidden_one(cl
 
 def test_enforcer_that_writes_no_rules_for_pods_is_rolled_back_on_the_first_node(cluster):
     before = started(cluster)
-    cluster.pillar({"flannel": {"kube_router": {"flags": {"hostname-override": "worker-2"}}}})
+    flags = {"master": "https://127.0.0.1:9", "cache-sync-timeout": "1h"}  # it waits for the API, and its former rules stay
+    cluster.pillar({"flannel": {"kube_router": {"flags": flags}}})
     output = run(cluster, "deploy", status=1)
     assert "worker-1: NetworkPolicies do not apply to its new pods" in output and "rolled back" in output
     cluster.pillar()
