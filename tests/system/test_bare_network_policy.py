@@ -149,7 +149,9 @@ def test_running_cluster_enforces_only_once_it_is_told_to(cluster):
         word in shell(cluster, name, TRACES).lower() for name in WORKERS for word in ("kube-router", "kube-src", "kube-dst")
     )
     cluster.pillar()
-    assert "Nothing to do" in run(cluster, "plan")
+    before = started(cluster)
+    run(cluster, "deploy")
+    assert started(cluster) == before
     expect(cluster, ("master", "NetworkPolicyNotEnforced"))
 
     policies.apply(cluster, *map(policies.deny_all, ("default", "kube-system")))
