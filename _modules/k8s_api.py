@@ -99,6 +99,8 @@ restricted = offer_with(_running, policies.restricted)
 # Add-ons
 daemon_sets = offer_with(_running, manifest_files.progress)
 dns_survey = offer_with(_running, dns_server.survey)
+dns_state = offer_with(_running, dns_server.state)
+dns_evict = offer_with(_running, dns_server.evict)
 dns_apply = offer_with(_running, dns_server.apply)
 dns_progress = offer_with(_running, dns_server.progress)
 dns_test_pod = offer_with(_running, dns_server.replace_test_pod)

@@ -9,6 +9,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.machine.kubelet import bridge, flannel, layout, lifecycle, machine, plugins, traffic, verification, vitals
+from k8s_core.machine.kubelet import resolvers as dns_resolvers
 from k8s_core.machine.operations import boot, patch
 from k8s_core.machine.probe import dependents
 from k8s_core.machine.report import metrics as as_metrics
@@ -241,7 +242,14 @@ def fingerprint(sls: list[str], known: dict[str, list[str]]) -> Fingerprint:
     return patch.fingerprint(CALL, sls, known.get(CALL.minion, []))
 
 
+@offer
+def resolve_own(servers: dict[str, list[str]], names: list[str]) -> dict[str, dict[str, str]]:
+    """Look names up like ``resolve``, but only at this node's entry in ``servers``."""
+    return traffic.lookups(servers[CALL.minion], names)
+
+
 resolve = offer(traffic.lookups)
+resolvers = offer(dns_resolvers.report)
 journals = offer(support.of_kubelet)
 connect = offer(dependents.connection_error)
 # These also run on a controller without a kubelet.

@@ -8,21 +8,11 @@ import pytest
 from kclab import network, worker
 
 from k8s_core.model.nodes import dns_objects
-from tests.support.nodes import webhook
+from tests.support.nodes import dns_upstream, webhook
 from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
 
 UPSTREAM, OF_ZONE = 5301, 5302  # ports on controller-1. Each server gives every name an address of its own
 ADDRESSES = {UPSTREAM: "192.0.2.1", OF_ZONE: "192.0.2.2"}
-SERVER = """
-import socket, sys
-server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-server.bind((sys.argv[1], int(sys.argv[2])))
-while True:
-    query, client = server.recvfrom(512)
-    question = query[12 : query.index(0, 12) + 5]
-    record = bytes.fromhex("c00c 0001 0001 00000005 0004") + socket.inet_aton(sys.argv[3]) if question[-3] == 1 else b""
-    server.sendto(query[:2] + bytes([0x81, 0x80, 0, 1, 0, bool(record), 0, 0, 0, 0]) + question + record, client)
-"""
 CLIENT = """
 import itertools, socket, time
 for number in itertools.count():
@@ -63,7 +53,7 @@ def cluster(bare_shared):
     worker.declare(lab, flannel=True, coredns=True)
     controller = lab.nodes[0]
     for port, address in ADDRESSES.items():
-        controller.exec(["systemd-run", f"--unit=dns-{port}", "python3", "-c", SERVER, controller.address, str(port), address])
+        dns_upstream.start(controller, port, address)
     upstream = {"coredns": {"forwarders": [f"{controller.address}:{UPSTREAM}"]}}
     # With the formula's admission configuration, the API server would not judge the pods of kube-system.
     yield variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, NO_POD_SECURITY, upstream)

@@ -4,7 +4,7 @@ import shlex
 import threading
 
 import pytest
-from kclab import network, worker
+from kclab import worker
 
 from tests.support import TIMEOUT_S
 from tests.support.nodes import busy, database, webhook
@@ -12,7 +12,7 @@ from tests.support.nodes.database import LOCK, PATCH_DAY, REBOOT, SHORT_WAIT, UN
 from tests.support.nodes.four_workers import boot_ids, changed, cordoned, ready_counts, roll, run
 from tests.support.nodes.kubelets import objects, pids
 from tests.support.nodes.signals import signalled
-from tests.support.nodes.two_workers import WORKERS, deployed, fetches_by_name, follow, kubelet, problems, shell, status
+from tests.support.nodes.two_workers import WORKERS, deployed, follow, kubelet, problems, shell, status
 from tests.support.nodes.variants import merge
 
 DEPLOY = "salt-run k8s_rollout.deploy"
@@ -191,27 +191,3 @@ def test_second_name_after_skip_is_refused(cluster):
     boots, pods = boot_ids(cluster), busy.pods(cluster.kubectl)
     assert "skip=worker-1,worker-2" in run(cluster, "salt-run k8s_rollout.reboot skip=worker-1 worker-2 confirm=True", status=1)
     assert (boot_ids(cluster), busy.pods(cluster.kubectl), cordoned(cluster)) == (boots, pods, [])
-
-
-def test_stuck_drain_names_the_crashing_pod_of_coredns(cluster):
-    upstream, local_cache = (f"echo nameserver {address} >/etc/resolv.conf" for address in (network.GATEWAY, "127.0.0.1"))
-    for name in WORKERS:
-        shell(cluster, name, upstream)
-    deploy(cluster, {"coredns": {"forwarders": []}})
-    database.write_version(cluster, "bad", local_cache)
-    boots = boot_ids(cluster)
-    outcome = roll(cluster, PATCH_DAY, status=1)
-    pods = objects(cluster, "pods", "--namespace=kube-system", "--selector=k8s-app=kube-dns")
-    (crashing,) = [name for name, pod in pods.items() if pod["status"]["containerStatuses"][0]["restartCount"]]
-    database.assert_blames(outcome, crashing)
-    assert (changed(boots, boot_ids(cluster)), cordoned(cluster)) == (["worker-1"], [])
-    webhook.spread(cluster)
-    cluster.wait_for("the page", lambda: fetches_by_name(cluster, "worker-2"))
-
-    # The operator repairs the workload, as the message says. A pod keeps the resolv.conf with which it was created.
-    database.write_version(cluster, "corrected", upstream)
-    run(cluster, "salt --timeout=120 worker-1 state.apply patch")
-    cluster.kubectl("--namespace=kube-system", "delete", "pod", crashing)
-    run(cluster, PATCH_DAY)
-    assert database.versions(cluster) == dict.fromkeys(WORKERS, ("corrected", True))
-    assert problems(cluster) == set()

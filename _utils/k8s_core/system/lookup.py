@@ -11,7 +11,8 @@ from k8s_core.model.nodes.traffic import NO_SUCH_NAME
 from k8s_core.model.util import net
 from k8s_core.system import packets
 
-PORT, A, AAAA, INTERNET, RECURSION_DESIRED = 53, 1, 28, 1, 0x100
+PORT, A, PTR, AAAA, INTERNET, RECURSION_DESIRED = 53, 1, 12, 28, 1, 0x100
+REVERSE = (".in-addr.arpa", ".ip6.arpa")
 HEADER = struct.Struct("!6H")  # ID, flags, and the sizes of the four sections
 CODES = {0: NO_SUCH_NAME, 2: "SERVFAIL", 3: NO_SUCH_NAME, 5: "REFUSED"}
 NAME = re.compile(r"(?:[\w-]{1,63}\.)*[\w-]{1,63}\.?", re.ASCII)
@@ -34,14 +35,16 @@ def settings(text: str) -> ResolverSettings:
 
 
 def error(server: str, names: Sequence[str], timeout_s: float) -> str:
-    """Return why a server has an address for none of these names; "" if it has one."""
+    """Return why a server has an address for none of these names; "" if it has one. A reverse name needs a PTR record."""
     outcome = "no valid name"
     try:
         with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as connection:
             connection.settimeout(timeout_s)
             connection.connect((server, PORT))
             for name in filter(NAME.fullmatch, names):
-                if (outcome := _ask(connection, name, A)) == NO_SUCH_NAME:
+                if name.lower().rstrip(".").endswith(REVERSE):
+                    outcome = _ask(connection, name, PTR)
+                elif (outcome := _ask(connection, name, A)) == NO_SUCH_NAME:
                     outcome = _ask(connection, name, AAAA)
                 if not outcome:
                     break

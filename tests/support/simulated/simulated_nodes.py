@@ -33,7 +33,7 @@ from k8s_core.model.nodes.traffic import NO_POLICIES
 from k8s_core.model.pki import pem
 from k8s_core.model.util import net
 from tests.support import objects
-from tests.support.simulated import simulated_api, simulated_traffic, simulated_workloads
+from tests.support.simulated import simulated_api, simulated_dns, simulated_traffic, simulated_workloads
 
 HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods", *simulated_traffic.HARMS)
 SUBTLE_HARMS = ("fails-probes", "no-pulls")  # only the watch of the canary and the check of registries notice these
@@ -317,6 +317,7 @@ class Nodes:
             **{"foreign_settings": {"--config": '"/config.yaml"'}, "static_pods": [], "untrusted": "", "server": own.server},
             **{"foreign_server": "", "foreign_options": {}, "other_network": [], "rival_list": ""},
             "transport": own.transport,
+            "resolvers": self.cluster.coredns.resolvers_of(name),
             "foreign": "kubelet.service" if own.server and not own.credentials else "",
             "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
             "problems": {check: error for check, error in health["checks"].items() if error and own.server},
@@ -630,6 +631,8 @@ class Nodes:
         for own in map(self.kubelet, names):
             own.mounted_until = cluster.now() + own.unmount_s if own.has_pods else own.mounted_until
             own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
+        if cluster.coredns.serving:
+            cluster.coredns.vacate(names, simulated_dns.schedulable(cluster))
         added = self._really(evictions.evict, names, forced, uids, unpaced, owed, placeless)
         left = {name: [*self.kubelet(name).blockers, *added.get(name, ())] for name in names}
         return unmanaged | {name: pods for name, pods in left.items() if pods}

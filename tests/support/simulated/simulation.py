@@ -666,7 +666,7 @@ class Cluster:
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
         names = [other.kubelet.name or name for name, other in self.machines.items()]
         kubelets = {"nodes": self.kubelets.call("listed", node, None, names), "dns": self.dns} if self.serving(node) else {}
-        kubelets |= {"restricted": [*self.policies]} if kubelets else {}
+        kubelets |= {"restricted": [*self.policies], "coredns": simulated_dns.state(self)} if kubelets else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
             "version": VERSION,

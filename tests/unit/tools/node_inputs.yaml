@@ -31,6 +31,15 @@ silent:
   - "worker: {runtime: {runc_release: 1.4.0}}\n  pools: {gpu: {runtime: {release: 2.3.9}}}"
   - 'worker: {flags: {node-labels: {cuda: 12.4}, cert-dir: /var/lib/kubelet/pki/}}'
   - 'worker: {files: {a.json: {apiVersion: kubelet.config.k8s.io/v1, kind: CredentialProviderConfig}}, flags: {image-credential-provider-config: /etc/kubernetes/a.json}}'
+  - "flannel: {managed: true}\n  worker: {files: {flanneld.json: {Backend: {DirectRouting: true, port: 4789, MTU: 1400}}}}"
+  - "flannel: {managed: true}\n  worker: {files: {flanneld.json: {enableNFTables: false}}}"
+  - 'flannel: {managed: true, flags: [--iface=eth1, --iface=eth2, "--public-ip={address}"]}'
+  - 'worker: {flags: [--node-labels=a=1, --node-labels=b=2, --system-reserved=cpu=1, --system-reserved=memory=1Gi]}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "cache 30 # forward comes last\nforward . tls://10.3.0.53 { tls_servername dns.test }"}}}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "template IN any {\n answer \"corp.test 5 IN TXT cache\"\n}"}}}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "rewrite name regex a b answer auto\nforward 10.0.0.0/8 10.1.0.53"}}}'
+  - 'coredns: {managed: true, image: "registry.test/coredns:own", zones: {corp.test: {text: "alias"}}}'
+  - 'coredns: {managed: true, zones: {corp.test: {hosts: {db.corp.test: 10.8.0.50}}, test: ["dns://10.1.0.53"], 10.in-addr.arpa: 10.1.0.53}}'
 notes:
   'workers: {w1: {address: 10.8.0.201, labels: {ssd: yes}}}': "labels:ssd: YAML reads this as true or false"
   'pools: {gpu: {labels: {rack: 01}}}': "labels:rack: YAML reads this as a number"
@@ -95,6 +104,21 @@ notes:
   'worker: {runtime: {runc_release: 1.4.0}}': "runc_release: has no effect"
   'pools: {gpu: {}, controller: {flags: {v: 2}}}': "pools:controller: has no nodes"
   'worker: {on_controllers: true, files: {kubelet.yaml: {systemReserved: null}}}': "leaves the formula's reservation"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {Port: 4789}}}": "flanneld.json:Port: flanneld has no such field, and ignores it (nearest: Backend:Port)"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {MTU: 1400}}}": "The MTU of pods is kubernetes_controller:flannel:mtu"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {Type: host-gw}}}": "The backend is kubernetes_controller:flannel:backend"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {Backend: {DirectRouteing: true}}}}": "(nearest: DirectRouting)"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {Backend: {EnableNFTables: false}}}}": "Write it outside of Backend"
+  "flannel: {managed: true, backend: host-gw}\n  worker: {files: {flanneld.json: {Backend: {DirectRouting: true}}}}": "the backend host-gw has no options"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {SubnetLen: 25}}}": "node-cidr-mask-size"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: \"{\\\"Vni\\\": 2}\"}}": "(nearest: Backend:VNI)"
+  "flannel: {managed: true}\n  pools: {gpu: {files: {flanneld.json: {Learning: true}}}}": "pools:gpu:files:flanneld.json:Learning"
+  "flannel: {managed: true}\n  worker: {files: {net-conf.json: \"{}\"}}": "net-conf is flanneld.json"
+  "flannel: {managed: true}\n  worker: {files: {net-conf.json: {Backend: {Port: 4789}}}}": "net-conf is flanneld.json"
+  "flannel: {managed: true}\n  worker: {files: {10-flannel.conflist: {name: cbr0}}}": "is flanneld.conflist"
+  'flannel: {managed: true, flags: {iface: "eth1,eth2"}}': "does not split this flag"
+  'flannel: {managed: true, flags: {public-ip: [10.0.0.1, 10.0.0.2]}}': "takes one value here"
+  'flannel: {managed: true, flags: {ifaces: eth1}}': "no such flag, and would not start (nearest: iface)"
 errors:
   'worker: {runtime: {release: 2.3.9}, containerd: {plugins: {io.containerd.cri.v1.runtime: {containerd: {runtimes: {gpu: {runtime_type: io.containerd.runc.v2}}}}}}}': "runc would lose"
   'worker: {registries: {m.example: {ca: /a}, username: bob, password: open-sesame}}': "has username, password in place of a host"
@@ -131,3 +155,28 @@ errors:
   'worker: {registries: {docker.io: "https://a:open-sesame@mirror.example"}}': "contains a login"
   'worker: {proxy: "http://a:open-sesame@proxy"}': "contains a login"
   'worker: {sandbox_image: "pause:3.10", containerd: "version = 2"}': "sandbox_image: cannot be merged"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {Backend: {DirectRouting: \"true\"}}}}": "Backend:DirectRouting: expected true or false"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {backend: {mtu: \"1400\"}}}}": "backend:mtu: expected a whole number"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {EnableNFTables: 0}}}": "expected true or false"
+  "flannel: {managed: true}\n  worker: {files: {flanneld.json: {ENABLENFTABLES: false}}}": "is the same field as EnableNFTables"
+  'flannel: {managed: true, flags: [--public-ip=10.0.0.1, --public-ip=10.0.0.2]}': "Keep one"
+  'worker: {batch_size: 12.5%}': "expected a whole percentage from 1% to 100%"
+  'pools: {gpu: {batch_size: 150%}}': "expected a whole percentage from 1% to 100%"
+  'coredns: {managed: true, zones: {corp.test: ["tls://10.1.0.53"]}}': "For tls://, give a zone a `text`"
+  'coredns: {managed: true, forwarders: ["https://10.1.0.53"]}': "For https://, give a zone a `text`"
+  'coredns: {managed: true, check_names: [10.1.0.5]}': "write 5.0.1.10.in-addr.arpa"
+  'coredns: {managed: true, zones: {corp.example.com: [10.1.0.53], example.com: {hosts: {db.corp.example.com: 10.8.0.50}}}}': "the longer zone corp.example.com gets"
+  'coredns: {managed: true, zones: {Corp.Test.: {text: whoami}, test: {hosts: {corp.test: 10.8.0.50}}}}': "a `hosts` block in the text of that zone"
+  'coredns: {managed: true, zones: {local: {hosts: {db.cluster.local: 10.8.0.50}}}}': "only Services and pods have names in cluster.local"
+  'coredns: {managed: true, zones: {corp.test: {text: "cache 30 forward . 10.1.0.53"}}}': "has cache and forward on one line"
+  'coredns: {managed: true, zones: {corp.test: {text: "forward . 10.1.0.53 cache 30"}}}': "has forward and cache on one line"
+  'coredns: {managed: true, zones: {corp.test: {text: "forward . tls://10.1.0.53 { tls_servername dns.test } cache 30"}}}': "has forward and cache on one line"
+  'coredns: {managed: true, zones: {corp.test: {text: "hosts { 10.0.0.1 a.corp.test 10.0.0.2 b.corp.test }"}}}': "has the braces of hosts on one line"
+  'coredns: {managed: true, zones: {corp.test: {text: "corp.test:53 {\n forward . 10.1.0.53\n}"}}}': "is a whole block"
+  'coredns: {managed: true, image: "registry.test/coredns:own", zones: {corp.test: {text: "corp.test other.test { forward . 10.1.0.53 }"}}}': "is a whole block"
+  'coredns: {managed: true, zones: {corp.test: {text: ".\n{\n whoami\n}"}}}': "is a whole block"
+  'coredns: {managed: true, zones: {corp.test: {text: "foward . 10.1.0.53"}}}': "has no plugin foward (nearest: forward)"
+  'coredns: {managed: true, zones: {corp.test: {text: "forward 10.1.0.53 10.2.0.53"}}}': "write `forward . ADDRESS`"
+  'coredns: {managed: true, zones: {corp.test: {text: "cache 30 # forward . 10.1.0.53"}}}': "has no plugin that answers"
+  'coredns: {managed: true, zones: {corp.test: {text: "forward . 10.1.0.53{\n force_tcp\n}"}}}': "braces that do not match"
+  'coredns: {managed: true, zones: {corp.test: {text: "template IN A {\n answer \"x\n}"}}}': "a quote without an end"

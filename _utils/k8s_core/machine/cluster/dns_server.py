@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 import urllib.parse
 from collections.abc import Collection, Iterable, Iterator
 
@@ -14,9 +15,10 @@ from k8s_core.model.config.derive.coredns import NAME, NAMESPACE, SERVICE
 from k8s_core.model.config.node_schema import DnsServer
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.config.types import Instance
-from k8s_core.model.nodes import dns_change, dns_objects, drain
-from k8s_core.model.nodes.dns_change import DnsNotes, DnsPod, DnsProgress, DnsSurvey
+from k8s_core.model.nodes import dns_change, dns_objects, dns_pods, drain
+from k8s_core.model.nodes.dns_change import DnsNotes, DnsState, DnsSurvey
 from k8s_core.model.nodes.dns_objects import MANAGED_BY, title
+from k8s_core.model.nodes.dns_pods import DnsPod, DnsProgress
 from k8s_core.system import waiting
 
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
@@ -29,8 +31,9 @@ def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSur
     with Client(api, TRIES) as client:
         live = client.find(DEPLOYMENT) or {}
         replicas = live["spec"]["replicas"] if live else 0
-        documents = [*dns_objects.access(), dns_objects.service(server), dns_objects.budget(places["count"])]
-        documents.append(dns_objects.deployment(dns_objects.template(server), replicas))
+        documents = [*dns_objects.access(), dns_objects.service(server), dns_objects.budget(len(places["allowed"]))]
+        # The master compares the good template with the declared one, whose forwarders may depend on this survey.
+        documents.append(dns_objects.deployment(_notes(live).get("good") or dns_objects.template(server), replicas))
         present = {title(document): found for document in documents if (found := client.find(_path(document)))}
         foreign = {("", name): found for name, found in present.items() if _manager(found) != FORMULA}
         foreign |= {("", title(rival)): rival for rival in _rivals(client)}
@@ -41,7 +44,7 @@ def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSur
                 occupant = f"{namespace}/{name}"
             elif (namespace, name) != (NAMESPACE, SERVICE):
                 foreign[namespace, f"service/{name}"] = service | {"kind": "Service"}
-        state = _progress(client, live)
+        present_progress = _progress(client, live)
     compared = [document for document in documents if title(document) in present and not foreign]
     template, spec = live["spec"]["template"] if live else {}, present.get(f"service/{SERVICE}", {}).get("spec", {})
     return {
@@ -56,9 +59,25 @@ def survey(api: Instance, server: DnsServer, leaving: Collection[str]) -> DnsSur
         "template": template
         and {"image": template["spec"]["containers"][0]["image"], "annotations": template["metadata"].get("annotations", {})},
         "notes": _notes(live),
-        "progress": state,
+        "progress": present_progress,
         "places": places,
     }
+
+
+def state(api: Instance) -> DnsState:
+    """Describe the formula's CoreDNS. It has no pods if the Deployment is missing, or is another's. Raises FormulaError."""
+    with Client(api) as client:
+        live = client.find(DEPLOYMENT)
+        if not live or _manager(live) != FORMULA:
+            return {"notes": {}, "progress": {"pods": {}, "updated": 0, "is_complete": False, "error": ""}}
+        return {"notes": _notes(live), "progress": _progress(client, live)}
+
+
+def evict(api: Instance, name: str) -> None:
+    """Evict a pod of CoreDNS. Raises FormulaError, also if its budget forbids that."""
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": NAMESPACE}}
+    with Client(api, TRIES) as client:
+        client.call(f"{PODS}/{name}/eviction", "POST", eviction)
 
 
 def apply(api: Instance, documents: Iterable[Object]) -> None:
@@ -87,17 +106,17 @@ def replace_test_pod(api: Instance, pod: Object | None, timeout_s: float) -> dic
         name = client.call(PODS, "POST", pod)["metadata"]["name"]
 
         def read() -> DnsPod:
-            return dns_change.summarize(client.call(f"{PODS}/{name}"))
+            return dns_pods.summarize(client.call(f"{PODS}/{name}"), time.time())
 
-        waiting.until(lambda: not (state := read())["error"] or state["is_hopeless"], timeout_s, 0.5)
-        if not (state := read())["error"]:
+        waiting.until(lambda: not (summary := read())["error"] or summary["is_hopeless"], timeout_s, 0.5)
+        if not (summary := read())["error"]:
             waiting.pause(dns_objects.SETTLE_S)
             return {name: read()}
-        if not state["address"]:  # only an event says why a pod has no sandbox
+        if not summary["address"]:  # only an event says why a pod has no sandbox
             with suppress(ApiError):
                 for event in client.items(f"/api/v1/namespaces/{NAMESPACE}/events", f"involvedObject.name={name},type=Warning"):
-                    state["error"] = event.get("message", state["error"])[:500]
-        return {name: state}
+                    summary["error"] = event.get("message", summary["error"])[:500]
+        return {name: summary}
 
 
 def _path(document: Object) -> str:
@@ -146,10 +165,9 @@ def _is_complete(deployment: Object) -> bool:
 def _progress(client: Client, deployment: Object) -> DnsProgress:
     status = deployment.get("status", {})
     pods = [pod for pod in _pods(client) if not (drain.is_test_pod(pod) or drain.has_ended(pod))]
+    staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
     return {
-        "pods": {
-            pod["metadata"]["name"]: dns_change.summarize(pod) for pod in pods if "deletionTimestamp" not in pod["metadata"]
-        },
+        "pods": {pod["metadata"]["name"]: dns_pods.summarize(pod, time.time()) for pod in staying},
         "updated": status.get("updatedReplicas", 0),
         "is_complete": bool(deployment) and _is_complete(deployment),
         "error": next(

@@ -9,7 +9,7 @@ from typing import TypedDict
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.generation import binaries, disk, store
-from k8s_core.machine.kubelet import containerd, flannel, incumbent, kernel, layout, plugins, surroundings, vitals
+from k8s_core.machine.kubelet import containerd, flannel, incumbent, kernel, layout, plugins, resolvers, surroundings, vitals
 from k8s_core.machine.probe import installer
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.node_schema import FLANNEL, KUBELET, PROXY
@@ -82,6 +82,7 @@ def survey(job: Job, question: SurveyRequest, downloads: Mapping[str, list[Downl
         "foreign_settings": incumbent.settings() if other else {},
         "foreign_server": incumbent.server() if other else "",
         "foreign_options": incumbent.options() if other else {},
+        "resolvers": resolvers.report(),
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if other else [],
         "unprepared": unprepared,
         "transport": flannel.of(good).get("transport", ""),

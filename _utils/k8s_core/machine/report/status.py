@@ -12,7 +12,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.machine.backup import scheduled
 from k8s_core.machine.clients import etcdctl
-from k8s_core.machine.cluster import nodes, policies, probes
+from k8s_core.machine.cluster import dns_server, nodes, policies, probes
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.generation import adoption, disk, edits
 from k8s_core.machine.operations import leftovers
@@ -54,13 +54,14 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
-    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(5)
+    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(6)
     api, deadline = components.get(API), None if timeout_s is None else Deadline(timeout_s)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
     listing = pool.submit(contextvars.copy_context().run, nodes.listed, api, probe=True) if api else None
     probing = pool.submit(contextvars.copy_context().run, _probe, cfg, listing, timeout_s) if listing else None
     dns_ip = placeholders.values(cfg, None)["dns_ip"]
     dns = pool.submit(contextvars.copy_context().run, probes.dns, api, dns_ip) if api else None
+    coredns = pool.submit(contextvars.copy_context().run, dns_server.state, api) if api and cfg["coredns"]["managed"] else None
     restricting = pool.submit(contextvars.copy_context().run, policies.restricted, api) if api else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
@@ -86,6 +87,8 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         report["nodes"] = {name: {**node, "labels": {}} for name, node in objects.items()}
     if service := _result(dns, deadline):
         report["dns"] = service
+    if state := _result(coredns, deadline):
+        report["coredns"] = state
     if (namespaces := _result(restricting, deadline)) is not None:
         report["restricted"] = namespaces
     # The master reports the unfinished adoption, with its next command.

@@ -4,8 +4,9 @@ This module has the phases that bring CoreDNS to what the pillar declares.
 A change first runs in a test pod that gets no queries, then replaces the pods, and is undone if a name is lost.
 """
 
+import contextlib
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.actions import removal
@@ -17,10 +18,13 @@ from k8s_core.master.nodes.wording import override
 from k8s_core.model.config.derive import coredns
 from k8s_core.model.config.derive.coredns import KEY
 from k8s_core.model.config.node_schema import DnsServer
-from k8s_core.model.nodes import dns_change, dns_objects
-from k8s_core.model.nodes.dns_change import BUDGET, KUBECTL, Answer, DnsNotes, DnsPod, DnsProgress, DnsSurvey, Lookup
+from k8s_core.model.controllers.causes import Finding
+from k8s_core.model.nodes import dns_change, dns_forwarders, dns_health, dns_objects, dns_pods
+from k8s_core.model.nodes.dns_change import BUDGET, KUBECTL, Answer, DnsNotes, DnsSurvey, Lookup
 from k8s_core.model.nodes.dns_objects import Object
+from k8s_core.model.nodes.dns_pods import DnsPod
 from k8s_core.model.nodes.inventory import Node
+from k8s_core.model.nodes.node_reports import Resolvers
 from k8s_core.model.runs.request import command
 from k8s_core.model.runs.result import Outcome, Result
 from k8s_core.model.util import messages
@@ -39,6 +43,7 @@ class DnsWork:
     survey: DnsSurvey | None = None
     is_tried: bool = False
     failure: str = ""  # for the end of the run
+    named: list[Finding] = field(default_factory=list)  # the problems that the run has warned of
 
     def is_stale(self, run: Run) -> bool:
         if run.has_reached_machines and self.survey and self.survey["places"]["obstacle"]:  # a node may have become Ready
@@ -105,7 +110,9 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         else:
             work.failure = f"CoreDNS cannot be compared with the pillar: {exc}\n  Next: {deploy}"
         return
-    server, lines = work.server, dns_change.differences(work.server, survey)
+    resolvers = _resolvers(run, survey)
+    server = work.server = coredns.server(run.config, dns_forwarders.choose(run.config, survey, resolvers))
+    lines = dns_change.differences(server, survey)
     if message := _refusal(run, server, survey):
         work.failure = message
         return
@@ -119,9 +126,11 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         yield UpdateDns(TITLE, work, survey)
         work.is_tried, work.survey = True, None
         run.up_to_date.add(DnsWork)
+        if server["inherited"] == [] and not (work.failure or run.test):
+            yield from _name_problems(run, [dns_health.NO_FORWARDERS])
         return
     if BUDGET in survey["changed"] and not run.test:  # or the last workers could not be removed
-        yield UpdateDnsBudget("Update the budget of CoreDNS", survey["places"]["count"])
+        yield UpdateDnsBudget("Update the budget of CoreDNS", len(survey["places"]["allowed"]))
     if work.failure or not is_last:
         return
     if lines:
@@ -129,8 +138,27 @@ def _steps(run: Run, is_last: bool) -> Iterator[Step]:
         verb = f"{'would not have' if run.test else 'has not'} {'updated' if survey['template'] else 'installed'}"
         yield warning(TITLE, f"{KEY}: {reason}.\n  Next: {deploy}", pending=f"{verb} CoreDNS")
     elif all(pod["error"] for pod in survey["progress"]["pods"].values()):
-        text = f"CoreDNS is as declared, but pods resolve no names: {obstacle or _trouble(survey['progress'])}."
+        text = f"CoreDNS is as declared, but pods resolve no names: {obstacle or dns_pods.trouble(survey['progress'])}."
         yield warning(TITLE, f"{text}\n  Next: {KUBECTL} describe pods -l k8s-app=kube-dns", pending="leaves DNS down")
+    else:
+        yield from _name_problems(run, dns_health.findings(run.config, survey, survey["places"], resolvers))
+
+
+def _name_problems(run: Run, findings: Sequence[Finding]) -> Iterator[Step]:
+    work = run.kept(DnsWork)
+    problems = [finding.problem("master", run.request.cluster) for finding in findings if finding not in work.named]
+    work.named += findings
+    if texts := [f"{problem['message']}\n  Next: {problem['next']}" for problem in problems]:
+        yield warning(TITLE, *texts, pending="leaves a problem of CoreDNS")
+
+
+def _resolvers(run: Run, survey: DnsSurvey) -> dict[str, Resolvers | None]:
+    """Return the DNS servers of the nodes that may run CoreDNS. A kubelet that this run has changed may give its pods others."""
+    resolvers = dns_forwarders.reported(run.nodes, survey["places"])
+    if run.has_reached_machines and not run.test and not run.config["coredns"]["forwarders"]:
+        members = [run.nodes[name] for name, own in resolvers.items() if own and not run.nodes[name].error]
+        resolvers |= jobs.read(run, members, jobs.QUESTION_S, remote.node.resolvers(), Resolvers).results
+    return resolvers
 
 
 def _senders(run: Run, survey: DnsSurvey) -> list[Node]:
@@ -143,13 +171,17 @@ def _obstacle(run: Run, survey: DnsSurvey) -> str:
     return survey["places"]["obstacle"] or ("" if _senders(run, survey) else dns_change.NO_SENDER)
 
 
-def _trouble(progress: DnsProgress) -> str:
-    errors = [_on_node(pod) for pod in progress["pods"].values() if pod["error"]]
-    return progress["error"] or next(iter(errors), "the controller manager does not replace the pods")
-
-
-def _on_node(pod: DnsPod) -> str:
-    return f"on {pod['node']}, {pod['error']}" if pod["node"] else pod["error"]
+@contextlib.contextmanager
+def test_pod(run: Run, template: Object) -> Iterator[DnsPod]:
+    """Start a pod that gets no queries, and delete it afterwards. Raises FormulaError."""
+    timeout_s = run.config["worker"]["ready_timeout_s"]
+    document = dns_objects.test_pod(template, timeout_s + 5 * jobs.QUESTION_S)
+    try:
+        (pod,) = jobs.ask(run, remote.api.dns_test_pod(document, timeout_s)).values()
+        yield pod
+    finally:
+        with suppress(FormulaError):  # it ends by itself
+            jobs.ask(run, remote.api.dns_test_pod(None, 0))
 
 
 @dataclass(frozen=True)
@@ -203,7 +235,7 @@ class _Change:
 
     def perform(self) -> None:
         server, survey = self.server, self.survey
-        due, budget = {*survey["missing"], *survey["changed"]}, dns_objects.budget(survey["places"]["count"])
+        due, budget = {*survey["missing"], *survey["changed"]}, dns_objects.budget(len(survey["places"]["allowed"]))
         is_new, is_scaled = dns_change.is_new_template(server, survey), dns_change.replicas(server, survey) != survey["replicas"]
         self._apply(*dns_objects.access(), *([budget] if survey["template"] else []))
         if not (is_new or is_scaled or due - {BUDGET}):
@@ -221,7 +253,8 @@ class _Change:
         if errors := [*dns_change.losses(expected, results)]:
             raise self._loss("With the new pods of CoreDNS", errors)
         self._apply(dns_objects.deployment(self.template, server["replicas"], {"good": self.template}))
-        if silent := [name for name, lookup in results.items() if lookup.answer is Answer.NONE]:
+        silent = [name for name, lookup in results.items() if lookup.answer is Answer.NONE]
+        if silent and server["inherited"] != []:  # that has a warning of its own
             self.run.warnings.append(
                 f"CoreDNS has no answer for {messages.some(silent, SAMPLE)} ({results[silent[0]].error}). Check that pods reach "
                 f"the servers in {KEY}:forwarders and zones, or else those in the nodes' resolv.conf."
@@ -260,17 +293,12 @@ class _Change:
 
     def _test(self, expected: dict[str, int]) -> dict[str, int]:
         """Try the change in a test pod, and return what the later pods must resolve."""
-        document = dns_objects.test_pod(self.template, self.timeout_s + 5 * jobs.QUESTION_S)
-        try:
-            (pod,) = jobs.ask(self.run, remote.api.dns_test_pod(document, self.timeout_s)).values()
+        with test_pod(self.run, self.template) as pod:
             if pod["error"]:
-                raise FormulaError(f"A test pod with the declared CoreDNS does not start: {_on_node(pod)}")
+                raise FormulaError(f"A test pod with the declared CoreDNS does not start: {dns_pods.on_node(pod)}")
             results = self._prove([pod], expected)
             if any(dns_change.losses(expected, results)):
                 expected = self._expect()  # a forwarder may have failed meanwhile, for the present pods too
-        finally:
-            with suppress(FormulaError):  # it ends by itself
-                jobs.ask(self.run, remote.api.dns_test_pod(None, 0))
         if errors := [*dns_change.losses(expected, results)]:
             raise self._loss(f"In a test pod with the declared CoreDNS on {pod['node']}", errors)
         return expected
@@ -285,7 +313,7 @@ class _Change:
                 updated = progress["updated"]
                 deadline.restart()
         self.run.stop_if_requested()
-        raise FormulaError(f"{failure} within {self.timeout_s:g} s: {_trouble(progress)}")
+        raise FormulaError(f"{failure} within {self.timeout_s:g} s: {dns_pods.trouble(progress)}")
 
     def _prove(self, pods: Sequence[DnsPod], expected: Mapping[str, int], *addresses: str) -> dict[str, Lookup]:
         """Ask these pods and addresses until they lose no name. A request to stop ends that, but hides no loss."""

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError, origin, suppress
+from k8s_core.master.addons import dns_watch
 from k8s_core.master.adoption import leftovers
 from k8s_core.master.adoption.steps import is_finished
 from k8s_core.master.backup import catalog, identity, offsite
@@ -159,12 +160,12 @@ class ShowStatus(Step):
         dns = next((report["dns"] for report in reports.values() if "dns" in report), None)
         restricted = next((report["restricted"] for report in reports.values() if "restricted" in report), None)
         unjudged = [] if restricted is None else traffic.add_to_status(run.nodes, restricted, bool(dns and dns["ready"]))
-        manages_dns = run.config["coredns"]["managed"]
         kubelets = node_findings.overview(run.nodes, servers)
         of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, is_running)
         if kubelets and not is_running:
             of_nodes += reminders.of_debts(run, next(controller for controller, report in reports.items() if "nodes" in report))
-        of_nodes += [("master", finding) for finding in (node_findings.of_dns(run.nodes, dns, manages_dns) if dns else ())]
+        of_dns = dns_watch.judge(run, reports, is_running)
+        of_nodes += [("master", finding) for finding in of_dns.findings]
         if kubelets is None and not problems and run.nodes.nodes:
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
         elif kubelets and not (problems or of_nodes):
@@ -184,8 +185,8 @@ class ShowStatus(Step):
             overview["notes"].append(note)
         edits = {controller: paths for controller, report in reports.items() if (paths := report.get("edited"))}
         overview["notes"] += [f"{controller}: {messages.edited(paths)}" for controller, paths in edits.items()]
-        if dns and not manages_dns and not any(map(operation.blocks_rollouts, unfinished)):  # its advice is a deploy
-            overview["notes"] += node_findings.missing_dns(run.nodes, dns)
+        if not any(map(operation.blocks_rollouts, unfinished)):  # their advice may be a deploy
+            overview["notes"] += of_dns.notes
         overview["notes"] += [*node_findings.notes(run.nodes), *pod_network.notes(run, restricted or [])]
         if unjudged:
             overview["notes"].append(
@@ -213,7 +214,8 @@ def _unchecked(run: Run, reports: Mapping[str, Diagnosis]) -> Iterator[Finding]:
     """Yield a finding for each check of the nodes that no controller has finished."""
     if names := node_findings.unprobed(run.nodes):
         yield causes.unknown(f"the sandboxes and kubelets of {some(names)}")
-    if not any("dns" in report for report in reports.values()):
+    parts = {"dns", "coredns"} if run.config["coredns"]["managed"] else {"dns"}
+    if not parts <= {part for report in reports.values() for part in report}:
         yield causes.unknown("the cluster's DNS")
     trips = [trip for node in run.nodes if node.machine for trip in node.machine.get("traffic") or ()]
     if any(trip["error"] for trip in trips) and not any("restricted" in report for report in reports.values()):

@@ -63,6 +63,7 @@ class Run:
     unrenewed: dict[str, str] = field(default_factory=dict)  # why nodes did not get their certificates; they are not tried again
     set_aside: dict[str, str] = field(default_factory=dict)  # why nodes did not get a change that was due
     unprepared: set[str] = field(default_factory=set)  # those of them that could not get their programs
+    drained: set[str] = field(default_factory=set)  # the nodes that this run has taken pods from
     rolls: list[RollRecord] = field(default_factory=list)
     waves: list[WaveRecord] = field(default_factory=list)
     health: dict[str, Health] = field(default_factory=dict)  # of the controllers that are unchanged since their report

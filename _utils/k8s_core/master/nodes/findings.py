@@ -12,8 +12,7 @@ from k8s_core.master.nodes.wording import by_reason, sentence, some
 from k8s_core.master.pki import foreign
 from k8s_core.model.checks import upgrade
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.derive import coredns
-from k8s_core.model.config.node_schema import FLANNEL, Dns
+from k8s_core.model.config.node_schema import FLANNEL
 from k8s_core.model.controllers import causes
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.nodes import node_health, node_reports
@@ -62,24 +61,6 @@ def unprobed(inventory: Inventory) -> list[str]:
         for node in inventory
         if node.api and node.reports and expected[node.kind is NodeKind.FOREIGN] not in node.api["probes"]
     ]
-
-
-def of_dns(inventory: Inventory, dns: Dns, is_managed: bool) -> Iterator[Finding]:
-    """Yield a finding if no pod behind the DNS Service is ready, or if the Service of a declared CoreDNS is missing."""
-    cure = causes.DEPLOY if is_managed else ""  # it restores the objects, or says why the pods do not serve
-    if is_managed and not dns["name"] and any(node.is_ready for node in inventory):
-        yield Finding(Cause.DNS, f"No Service has the address {dns['address']}.", command=cure)
-    elif dns["name"] and not dns["ready"]:
-        subject = f"pods -l {dns['selector']}" if dns["selector"] else f"service {dns['name']}"
-        detail = f"The Service {dns['namespace']}/{dns['name']} at {dns['address']} has no ready endpoint."
-        yield Finding(Cause.DNS, detail, f"{subject} -n {dns['namespace']}", command=cure)
-
-
-def missing_dns(inventory: Inventory, dns: Dns) -> Iterator[str]:
-    """Yield a note if pods can run, but nothing has the address of their DNS server."""
-    if not dns["name"] and any(node.is_ready for node in inventory):
-        advice = f"To install CoreDNS, set {coredns.KEY}:managed (docs/dns.md), and run `salt-run k8s_rollout.deploy`."
-        yield f"No Service has the address {dns['address']}, so pods resolve no names. {advice}"
 
 
 def notes(inventory: Inventory) -> Iterator[str]:

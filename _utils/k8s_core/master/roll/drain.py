@@ -36,6 +36,7 @@ class Drain(WaveStep):
         deadline = Deadline(run.config["worker"]["drain_timeout_s"])
         members = [member for member in self.wave if not ignores(run, "drain", member.node)]
         starts = _begin(run, members)
+        run.drained.update(starts)
         names, left = _evict(run, [member for member in members if member.name in starts], deadline)
         volumes = _await_volumes(run, [name for name in names if name not in left and starts[name]["node"]["volumes"]], deadline)
         for member in members:

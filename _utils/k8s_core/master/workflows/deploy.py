@@ -2,7 +2,7 @@
 
 from k8s_core.master.actions import phases as nodes
 from k8s_core.master.actions import rescue
-from k8s_core.master.addons import dns, manifests
+from k8s_core.master.addons import dns, dns_spread, dns_watch, manifests
 from k8s_core.master.adoption import upkeep as leftovers
 from k8s_core.master.backup import phases as backups
 from k8s_core.master.controllers import departure, fallback, pinning, recording
@@ -81,6 +81,7 @@ DEPLOY = (
     ),
     dns.update,
     When(nodes.exist).then(nodes.await_workloads),  # after the add-ons, which may be their cure
+    dns_spread.after_drains,
     recording.report,
     nodes.check_after_member_change,
     controllers.remind_of_migration,
@@ -103,6 +104,7 @@ RENEW = (
     nodes.require_certificates,
     set_fallback(),
     nodes.keep_connected,
+    dns_watch.remind,
     When(leftovers.is_renewal).then(leftovers.report),
 )
 
@@ -116,6 +118,7 @@ ROLLOUT = (
     nodes.renew_under_same_authorities,
     nodes.keep_connected,
     nodes.check_after_member_change,
+    dns_watch.remind,
 )
 
 # After a restore or a replacement of keys, nodes may be cut off.

@@ -1,6 +1,7 @@
 """This module lists the phases of a restore, a repair, an adoption and a reboot, and those that abandon an operation."""
 
 from k8s_core.master.actions import rebooting
+from k8s_core.master.addons import dns_spread, dns_watch
 from k8s_core.master.adoption import phases as adoption
 from k8s_core.master.adoption.steps import AwaitFinish
 from k8s_core.master.backup import restoration
@@ -31,7 +32,14 @@ ADOPT = (
     When(adoption.finishes).then(adoption.require_adopted, pending.check(), adoption.remove_predecessors, *ROLLOUT, adoption.end),
 )
 
-REBOOT = (rebooting.check_arguments, rebooting.check_controllers, SurveyNodes(), rebooting.reboot)
+REBOOT = (
+    rebooting.check_arguments,
+    rebooting.check_controllers,
+    dns_watch.refuse_unfinished,
+    SurveyNodes(),
+    rebooting.reboot,
+    dns_spread.after_reboot,
+)
 
 ABANDON = (
     Survey(required=False),

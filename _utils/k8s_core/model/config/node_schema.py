@@ -80,6 +80,7 @@ class DnsServer(TypedDict):
     domain: str
     address: str  # of its Service
     is_dual_stack: bool
+    inherited: list[str] | None  # the forwarders that it has from the nodes; None if it does not have them from there
 
 
 class Dns(TypedDict):

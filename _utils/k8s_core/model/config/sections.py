@@ -19,7 +19,7 @@ from k8s_core.model.config.grammar import (
     oncalendar,
     values,
 )
-from k8s_core.model.config.grammar.flags import Flags
+from k8s_core.model.config.grammar.flags import OF_FLANNELD, OF_KUBELET, Flags
 from k8s_core.model.config.grammar.kinds import Many, Section, Table, TableEntry
 from k8s_core.model.config.grammar.recipients import recipients
 from k8s_core.model.config.grammar.table import section
@@ -518,7 +518,7 @@ class NodeSettings(TypedDict):
     #: restarts the kubelets.
     files: Annotated[dict[str, str | dict[str, Any]], Table(compounds.content, values.worker_file)]
     #: Additional command-line flags of the kubelet, written like a component's `settings`.
-    flags: Annotated[dict[str, Any], Flags(), {}]
+    flags: Annotated[dict[str, Any], Flags(repeatable=OF_KUBELET), {}]
     runtime: RuntimeSettings  #: Which containerd the nodes run, and where it is downloaded from (docs/runtime.md).
     #: The content of `/etc/containerd/config.toml`, as YAML or as TOML text, on nodes whose containerd the formula manages. It
     #: takes the placeholders of `files`. A change restarts containerd. Pods keep running, unless the setting needs a drain
@@ -657,7 +657,7 @@ class Flannel(TypedDict):
     mirror: Annotated[str, values.mirror, "https://github.com/flannel-io/flannel/releases/download"]
     #: Additional command-line flags of flanneld, written like a component's `settings`. Its unit, net-conf and CNI list are
     #: `flanneld.service`, `flanneld.json` and `flanneld.conflist` in `worker:files`.
-    flags: Annotated[dict[str, Any], Flags(), {}]
+    flags: Annotated[dict[str, Any], Flags(repeatable=OF_FLANNELD), {}]
 
 
 class DnsZone(TypedDict, total=False):
@@ -676,12 +676,12 @@ class CoreDns(TypedDict):
     image: Annotated[str, node_values.image, "docker.io/coredns/coredns:1.14.7"]
     #: The number of pods. `null`: begin with two, and leave the number to an autoscaler or to `kubectl scale`.
     replicas: Annotated[int | str, optional(number("pods", 1, 1000)), 2]
-    #: The DNS servers for names outside of the cluster, each as `ADDRESS` or `ADDRESS:PORT`. Empty: those in the `resolv.conf` of
-    #: each pod's node.
+    #: The DNS servers for names outside of the cluster, each as `ADDRESS` or `ADDRESS:PORT`. Empty: those that the nodes use at
+    #: the time of a deploy.
     forwarders: Annotated[list[str], dns_values.forwarders, []]
     #: Further zones, by their domain. You can write just the list of a zone's `forwarders` instead of a dictionary.
     zones: Annotated[dict[str, DnsZone], Table(section(DnsZone, node_values.ShortEntry), dns_values.key), {}]
-    #: More names to look up before and after a change. The change is undone if one of them no longer resolves.
+    #: Full names that have to resolve. `status` looks them up, and a change of CoreDNS is undone if it loses one of them.
     check_names: Annotated[list[str], Many(dns_values.name, optional=True), []]
 
 

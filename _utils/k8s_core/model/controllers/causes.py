@@ -86,6 +86,10 @@ class Cause(str, enum.Enum):
     FLANNEL = "FlannelDown"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
+    DNS_UNFINISHED = "DNSChangeUnfinished"
+    DNS_FORWARDERS = "DNSForwardersOutdated"
+    DNS_POD = "DNSPodFailing"
+    DNS_NAME = "DNSNameUnresolved"
     EVICTED_KEY = "EvictedKeyInUse"
     CERTIFICATE = "CertificateExpiring"
     LEFTOVER = "LeftoverCertificateDue"
@@ -170,6 +174,7 @@ NOT_RECOVERED = "docs/runbook-nodes.md#a-workload-has-not-recovered-from-a-drain
 NO_PODS = "docs/runbook-nodes.md#a-node-is-ready-but-does-not-work"
 NO_TRAFFIC = "docs/runbook-nodes.md#pod-networking-fails"
 NO_DNS = "docs/runbook-nodes.md#cluster-dns-is-down"
+BAD_DNS = "docs/runbook-nodes.md#coredns-has-a-problem"
 ROLLOUT = "docs/runbook-salt.md#a-rollout-fails"
 UNFINISHED = "docs/runbook-salt.md#an-operation-is-unfinished"
 UNCHECKED = "docs/runbook-salt.md#a-check-could-not-run"
@@ -295,6 +300,10 @@ TABLE = {
     Cause.NODE_FILES: Advice("", PLAN, NO_PODS),
     Cause.NODE_UNPREPARED: Advice("", DEPLOY, NO_PODS),
     Cause.DNS: Advice("Pods cannot resolve names.", "kubectl describe {words}", NO_DNS),
+    Cause.DNS_UNFINISHED: Advice("", DEPLOY, BAD_DNS),
+    Cause.DNS_FORWARDERS: Advice("", DEPLOY, BAD_DNS),
+    Cause.DNS_POD: Advice("", "kubectl -n kube-system describe {subject}", BAD_DNS),
+    Cause.DNS_NAME: Advice("", "kubectl -n kube-system logs -l k8s-app=kube-dns --prefix --tail=20", BAD_DNS),
     Cause.NODE_SILENT: Advice("", "ssh root@{subject} 'df -h /var; systemctl restart salt-minion'", NODE),
     Cause.NODE_CREDENTIALS: Advice("The node lacks its current certificate or CAs.", DEPLOY, NODE),
     Cause.NODE_CUT_OFF: Advice("The node has missed a rotation, and needs its script.", "kubectl describe node {node}", NODE),
@@ -344,6 +353,7 @@ MAY_HAVE_OWN_WRITES = (Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)  # such a me
 CANNOT_READ = (Cause.UNREADABLE_OBJECT, Cause.MISSING_KEY, Cause.READ_FAILS)
 OF_EXTENSIONS = (Cause.CONVERSION_WEBHOOK, Cause.AGGREGATED_API)  # the control plane starts and serves despite them
 OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # these do not depend on the generation
+OF_DNS = (Cause.DNS, Cause.DNS_UNFINISHED, Cause.DNS_FORWARDERS, Cause.DNS_POD, Cause.DNS_NAME)  # no machine is at fault
 REFUSES = "refuses"  # the subject of MEMBERS_DIFFER for a member that etcd's own check keeps from starting
 LONGER_S = 60  # the shortest timeout that is advised after a check has timed out
 
@@ -523,4 +533,5 @@ def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None
 
 
 def describe(problem: Problem) -> str:
-    return f"{', '.join(problem['nodes'])}: {problem['message']}\n  Next: {problem['next']}\n  See:  {problem['runbook']}"
+    place = "cluster" if problem["cause"] in OF_DNS else ", ".join(problem["nodes"])
+    return f"{place}: {problem['message']}\n  Next: {problem['next']}\n  See:  {problem['runbook']}"

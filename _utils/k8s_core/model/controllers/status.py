@@ -123,6 +123,7 @@ class Diagnosis(TypedDict, total=False):
     tasks: dict[str, Task]
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
     dns: Dns  # missing if the API server did not respond
+    coredns: Any  # a ``DnsState``; missing likewise, and unless the formula manages CoreDNS
     restricted: list[str]  # the namespaces with network policies; missing if the API server did not respond
     drift: dict[str, str]  # by component, what differs from the deployed configuration
     edits: Edits

@@ -3,20 +3,23 @@
 import difflib
 import enum
 import hashlib
+import ipaddress
 import json
-import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple, TypedDict
+from typing import NamedTuple, TypedDict
 
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.derive.coredns import KEY, NAME, NAMESPACE, SERVICE
 from k8s_core.model.config.grammar.dns_values import canonical
 from k8s_core.model.config.node_schema import DnsServer, taint_object
+from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import FORMULA, PILLAR
 from k8s_core.model.config.sections import Shared
-from k8s_core.model.nodes import dns_objects, drain, node_gate, node_health, node_reports
+from k8s_core.model.config.validate import zone_texts
+from k8s_core.model.nodes import dns_objects, node_health, node_reports
 from k8s_core.model.nodes.dns_objects import COREFILE, DOMAIN, MANAGED_BY, Object
+from k8s_core.model.nodes.dns_pods import DnsProgress
 from k8s_core.model.nodes.node_health import Impact
 from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.nodes.traffic import MAX_ERROR, NO_SUCH_NAME
@@ -28,7 +31,6 @@ OUTSIDE = "example.com"  # IANA keeps it resolvable. Where it does not resolve, 
 FIRST_REPLICAS = 2
 MOST_NAMES = 3  # of a zone's hosts, and of nodes in a message
 NO_SENDER = f"no node of {PILLAR}:workers works and responds, so nothing could check that names resolve"
-HOPELESS = ("ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName", "CreateContainerConfigError")
 
 
 class Answer(enum.IntEnum):
@@ -48,28 +50,11 @@ class DnsNotes(TypedDict, total=False):
     undone: str  # the digest of the last declaration that was undone
 
 
-class DnsPod(TypedDict):
-    """Describes a pod of CoreDNS."""
-
-    node: str
-    address: str
-    error: str  # why it does not serve
-    is_hopeless: bool  # waiting will not help
-
-
-class DnsProgress(TypedDict):
-    """Says how far the Deployment has come."""
-
-    pods: dict[str, DnsPod]
-    updated: int
-    is_complete: bool  # all its pods have the present template, and are ready
-    error: str  # why it cannot create a pod
-
-
 class DnsPlaces(TypedDict):
     """Says where pods of CoreDNS can run."""
 
-    count: int  # the nodes whose taints allow them
+    allowed: list[str]  # the nodes whose taints allow them
+    available: list[str]  # those of them that can take one now
     working: list[str]  # the nodes that work, even if they take no such pod
     obstacle: str  # why no node can take one now
 
@@ -82,7 +67,14 @@ class DnsRival(TypedDict):
     namespace: str  # "" for that of CoreDNS, and for an object without one
 
 
-class DnsSurvey(TypedDict):
+class DnsState(TypedDict):
+    """Describes the formula's CoreDNS as it runs, whatever the pillar declares."""
+
+    notes: DnsNotes
+    progress: DnsProgress
+
+
+class DnsSurvey(DnsState):
     """Compares the cluster's DNS with the declared one."""
 
     foreign: list[DnsRival]  # the objects in the way
@@ -91,11 +83,9 @@ class DnsSurvey(TypedDict):
     selector: dict[str, str]  # of the Service kube-dns
     address: str  # likewise; "" if there is none
     missing: list[str]
-    changed: list[str]  # without regard to the number of pods
+    changed: list[str]  # the Deployment is compared with the last good template, and without regard to the number of pods
     replicas: int
     template: Object  # of the live template, only the image and the annotations; {} without a Deployment
-    notes: DnsNotes
-    progress: DnsProgress
     places: DnsPlaces
 
 
@@ -109,27 +99,6 @@ class DnsExpectations(NamedTuple):
     asks_service: bool  # False if the nodes did not reach the Service before, so that only the pods can be asked
 
 
-def summarize(pod: drain.Pod) -> DnsPod:
-    """Describe a pod. Of the test pod, only the container counts, because that pod as a whole is never ready."""
-    status = pod.get("status", {})
-    container: Mapping[str, Any] = next(iter(status.get("containerStatuses") or ()), {})
-    state = container.get("state", {})
-    if container.get("ready"):
-        error = "" if drain.is_test_pod(pod) or node_gate.is_ready(pod) else "its kubelet does not report it as ready"
-    elif ending := state.get("terminated") or container.get("lastState", {}).get("terminated"):
-        error = " ".join(["CoreDNS exits:", *(ending.get("message") or ending.get("reason", "")).strip().splitlines()[-2:]])[:500]
-    elif "running" in state:
-        error = "CoreDNS runs, but does not become ready, as when it cannot reach the API"
-    else:
-        error = node_gate.condition(pod, "PodScheduled").get("message", "")[:500] or node_gate.why_not_ready(pod)
-    return {
-        "node": pod["spec"].get("nodeName", ""),
-        "address": status.get("podIP", ""),
-        "error": error.rstrip("."),
-        "is_hopeless": drain.has_ended(pod) or state.get("waiting", {}).get("reason") in HOPELESS,
-    }
-
-
 def places(nodes: Mapping[str, NodeObject], leaving: Collection[str]) -> DnsPlaces:
     """Return where pods of CoreDNS can run once the ``leaving`` nodes are gone."""
     staying = {name: node for name, node in nodes.items() if name not in leaving}
@@ -139,7 +108,7 @@ def places(nodes: Mapping[str, NodeObject], leaving: Collection[str]) -> DnsPlac
         if all(taint_object(taint)["key"] == dns_objects.TOLERATED for taint in node_reports.dedication(node))
     }
     working = [name for name, node in nodes.items() if node_health.impact(node_health.of_object(node)) < Impact.UNFIT]
-    if any(not allowed[name]["cordon"] for name in allowed.keys() & working):
+    if available := [name for name in working if name in allowed and not allowed[name]["cordon"]]:
         obstacle = ""
     elif not staying:
         obstacle = f"the cluster has no node. Add one to {PILLAR}:workers"
@@ -149,7 +118,7 @@ def places(nodes: Mapping[str, NodeObject], leaving: Collection[str]) -> DnsPlac
         obstacle = f"there is no pod network. Set {PILLAR}:flannel:managed, or install another one (docs/add-ons.md)"
     else:
         obstacle = f"each node that could run it is cordoned or does not work: {messages.some([*allowed], MOST_NAMES)}"
-    return {"count": len(allowed), "working": working, "obstacle": obstacle}
+    return {"allowed": [*allowed], "available": available, "working": working, "obstacle": obstacle}
 
 
 def refusal(cfg: Shared, server: DnsServer, survey: DnsSurvey, deploy: str) -> str:
@@ -249,7 +218,10 @@ def differences(server: DnsServer, survey: DnsSurvey) -> list[str]:
         if diff := [*difflib.unified_diff(before, after, lineterm="", n=1)][3:]:
             lines += ["  Corefile:", *("  …" if line.startswith("@@") else f"{line[0]} {line[1:]}" for line in diff)]
     lines += [f"  {title} differs" for title in survey["changed"] if title != DEPLOYMENT or not lines]
-    return lines or (["  its last change has not passed the check of names"] if is_new_template(server, survey) else [])
+    if lines or not is_new_template(server, survey):
+        return lines
+    is_unproven = "expected" in survey["notes"] or "good" not in survey["notes"]
+    return ["  its last change has not passed the check of names" if is_unproven else f"  {DEPLOYMENT} differs"]
 
 
 def own_name(domain: str) -> str:
@@ -259,11 +231,12 @@ def own_name(domain: str) -> str:
 
 def questions(cfg: Shared, domains: Iterable[str]) -> dict[str, Answer]:
     """Return the names to look up, each with the best answer that can be demanded of it. ``domains`` are those of Services."""
-    names = dict.fromkeys([*map(own_name, domains), OUTSIDE, *cfg["coredns"]["check_names"]], Answer.ADDRESS)
+    reverse = ipaddress.ip_address(placeholders.values(cfg, None)["service_ip"]).reverse_pointer
+    names = dict.fromkeys([*map(own_name, domains), reverse, OUTSIDE, *cfg["coredns"]["check_names"]], Answer.ADDRESS)
     for domain, zone in cfg["coredns"]["zones"].items():
         names |= dict.fromkeys(sorted(zone.get("hosts", ()))[:MOST_NAMES], Answer.ADDRESS)
         # The domain shows whether the zone's servers respond. They may know it otherwise than the former servers did.
-        if zone.get("forwarders") or re.search(r"^\s*forward\s", zone.get("text", ""), re.M):
+        if zone.get("forwarders") or zone_texts.is_forwarded(domain, zone.get("text", "")):
             names.setdefault(domain, Answer.NEGATIVE)
     return {canonical(name): answer for name, answer in names.items()}
 

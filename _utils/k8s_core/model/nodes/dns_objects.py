@@ -17,7 +17,7 @@ from k8s_core.model.nodes.drain import TEST_POD
 Object = dict[str, Any]
 SELECTOR = {"k8s-app": "kube-dns"}  # which other charts and NetworkPolicies look for
 MANAGED_BY = "app.kubernetes.io/managed-by"
-COREFILE, DOMAIN, NOTES = (f"kubernetes-controller/{name}" for name in ("corefile", "domain", "notes"))
+COREFILE, DOMAIN, INHERITED, NOTES = (f"kubernetes-controller/{name}" for name in ("corefile", "domain", "inherited", "notes"))
 TOLERATED = "CriticalAddonsOnly"
 USER = 65532  # that of the official image
 SETTLE_S = 3  # the plugin ``loop`` ends a pod only after it has become ready
@@ -128,6 +128,8 @@ def template(server: DnsServer) -> Object:
         "volumes": [{"name": "corefile", "downwardAPI": {"items": [corefile]}}],
     }
     annotations = {COREFILE: server["corefile"], DOMAIN: server["domain"]}
+    if server["inherited"] is not None:
+        annotations[INHERITED] = " ".join(server["inherited"])
     return {"metadata": {"labels": SELECTOR, "annotations": annotations}, "spec": spec}
 
 

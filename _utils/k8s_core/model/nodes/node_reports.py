@@ -50,6 +50,13 @@ class Runtime(TypedDict):
     error: str  # why a kubelet cannot use the runtime, if the formula does not manage it
 
 
+class Resolvers(TypedDict):
+    """Lists the DNS servers of a node."""
+
+    given: list[str] | None  # by the kubelet to pods that do not use the cluster's DNS; None if no kubelet runs
+    upstream: list[str]  # those to which a cache on the node forwards, as far as that is known
+
+
 class Trip(TypedDict):
     """Records one attempt of a pod to reach something."""
 
@@ -111,6 +118,7 @@ class Machine(Host):
     foreign_settings: dict[str, str]  # that kubelet's flags and configuration fields, each value as JSON
     foreign_server: str  # the API's URL that this foreign kubelet uses
     foreign_options: dict[str, list[str]]  # by file, what its unit sets. Variables are named as $NAME, and no value is shown
+    resolvers: Resolvers
     static_pods: list[str]  # the manifests that it runs
     unprepared: list[str]  # what ``runtime.sls`` would change
     transport: str  # what the flanneld of the good generation must share with the other nodes; "" without flanneld

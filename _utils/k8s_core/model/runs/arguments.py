@@ -39,7 +39,9 @@ NO_NAMES = ("none", "null", "and", "or", "not", *kinds.BOOLEANS)  # other values
 
 
 boolean: Parser = replace(kinds.switch, expected="True or False")
-batch_size: Parser = replace(node_values.batch_size, expected="a whole number of at least 1, or a percentage from 1% to 100%")
+batch_size: Parser = replace(
+    node_values.batch_size, expected="a whole number of at least 1, or a whole percentage from 1% to 100%"
+)
 
 
 def text(value: object) -> str:

@@ -287,7 +287,8 @@ def test_ignore_hides_no_mistake_in_the_pillar(salt_run):
         ("ignore=skew:w1", "ignore: skew cannot be limited to nodes. Write skew alone. Only these can: drain, unmanaged-pods,"),
         ("ignore=drain:", "ignore: expected a Node's name, a minion ID or a glob after drain:, found ''."),
         ("ignore=skew ignore=drain:w1", "Separate the names with commas: ignore=skew,drain:w1"),
-        ("batch_size=0", "batch_size: expected a whole number of at least 1, or a percentage from 1% to 100%, got '0'."),
+        ("batch_size=0", "batch_size: expected a whole number of at least 1, or a whole percentage from 1% to 100%, got '0'."),
+        ("batch_size=12.5%", "or a whole percentage from 1% to 100%, got '12.5%'."),
     ],
 )
 def test_wrong_override_or_size_gets_one_clear_error(salt_run, words, error):

@@ -87,6 +87,13 @@ def test_transport_differs_only_where_nodes_would_lose_each_other(resolve, layer
     assert (flannel.transport(before, before["worker"]) == flannel.transport(after, after["worker"])) is is_same
 
 
+def test_flag_that_is_listed_twice_reaches_its_program_with_both_values(texts):
+    of_kubelet = {"worker": {"flags": ["--node-labels=a=1", "--node-labels=b=2"]}}
+    files = texts(ON, {"flannel": {"flags": ["--iface=eth1", "--iface=eth2"]}}, of_kubelet)
+    assert "--iface=eth1 \\\n  --iface=eth2\n" in files["flanneld.service"]
+    assert "--node-labels=a=1,b=2" in files["kubelet.service"]
+
+
 @pytest.mark.parametrize(
     ("layer", "key"),
     [

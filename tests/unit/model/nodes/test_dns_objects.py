@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 import yaml
 
 from k8s_core.model.config import resolve
@@ -35,6 +36,26 @@ def test_zone_above_the_domain_does_not_hide_services():
     assert "cluster.local:53 {" not in lines(zones={"ster.local": "10.0.0.2"})
 
 
+@pytest.mark.parametrize(
+    ("zone", "ranges"),
+    [
+        ("10.in-addr.arpa", "10.32.0.0/16 10.200.0.0/14"),
+        ("In-Addr.Arpa.", "10.32.0.0/16 10.200.0.0/14"),
+        ("arpa", "10.32.0.0/16 fd00:1::/112 10.200.0.0/14 fd00:2::/56"),
+        ("7.32.10.in-addr.arpa", "10.32.0.0/16"),
+        ("203.10.in-addr.arpa", "10.200.0.0/14"),
+        ("d.f.ip6.arpa", "fd00:1::/112 fd00:2::/56"),
+        ("2.0.0.0.0.0.d.f.ip6.arpa", "fd00:2::/56"),
+        *((zone, "") for zone in ("204.10.in-addr.arpa", "8.10.in-addr.arpa", "0-25.0.32.10.in-addr.arpa", "home.arpa", "10")),
+    ],
+)
+@pytest.mark.parametrize("content", ["10.0.0.2", {"text": "forward . 10.0.0.2"}])
+def test_reverse_zone_answers_for_the_ranges_of_the_cluster_in_it(zone, ranges, content):
+    cluster = {"service_cidr": "10.32.0.0/16,fd00:1::/112", "pod_cidr": "10.200.0.0/14,fd00:2::/56"}
+    text = coredns.corefile(config(cluster=cluster, coredns={"managed": True, "zones": {zone: content}}))
+    assert re.findall(r"kubernetes cluster.local (.*) \{", text)[1:] == ([ranges] if ranges else [])
+
+
 def test_copied_block_keeps_its_own_plugin_for_errors():
     assert lines(zones={"corp.test": {"text": "errors\ncache 30\nforward . 10.0.0.2"}}).count("errors") == 2
 
@@ -66,7 +87,7 @@ def test_example_of_the_manual_is_checked_by_the_names_that_it_promises():
     example = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/dns.md").read_text(), re.S)[1]
     cfg = config(**yaml.safe_load(example)["kubernetes_controller"])
     assert {name: answer.name for name, answer in dns_change.questions(cfg, ["cluster.local"]).items()} == {
-        **dict.fromkeys(["kubernetes.default.svc.cluster.local", "example.com"], "ADDRESS"),
+        **dict.fromkeys(["kubernetes.default.svc.cluster.local", "1.0.32.10.in-addr.arpa", "example.com"], "ADDRESS"),
         **dict.fromkeys(["db.corp.example.com", "db.lab.example.com"], "ADDRESS"),
         **dict.fromkeys(["corp.example.com", "secure.example.com"], "NEGATIVE"),
     }

@@ -62,6 +62,8 @@ AMOUNTS = ("systemReserved", "kubeReserved", "evictionHard", "evictionSoft", "ev
 MISPLACED = {
     r"^kubelet[\w-]*\.(ya?ml|json|conf(ig)?)\n|KubeletConfiguration": f"The kubelet's settings are in {KUBELET}",
     r"^kube[_-]?proxy[\w-]*\.(ya?ml|json|conf(ig)?)\n|KubeProxyConfiguration": f"kube-proxy's settings are in {PROXY}",
+    r"^(?!flanneld\.json)(net[_-]?conf|(kube-)?flannel)[\w-]*\.(ya?ml|json|conf)\n": "Flannel's net-conf is flanneld.json",
+    r"^(?!flanneld\.conflist)(cni-conf\.json|[\w-]*\.conflist)\n": "The CNI list of the formula's Flannel is flanneld.conflist",
     r"CredentialProviderConfig": "Name it in the kubelet's flag image-credential-provider-config",
     r"apiVersion\W+(audit|apiserver(\.config)?)\.k8s\.io/": f"The API server's files are in {PILLAR}:apiserver:files",
     r"^(hosts\.toml|registries\.\w+)\n": "Write mirrors as `registries`",

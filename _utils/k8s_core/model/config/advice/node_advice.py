@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model.config import node_schema
-from k8s_core.model.config.advice import kubelet_advice, registry_advice, runtime_advice
+from k8s_core.model.config.advice import flannel_advice, kubelet_advice, registry_advice, runtime_advice
 from k8s_core.model.config.advice.kubelet_advice import KUBELET, PROXY
 from k8s_core.model.config.derive import workers
 from k8s_core.model.config.grammar.kinds import Path, unquoted
@@ -21,6 +21,7 @@ LIKE_CONTROLLERS = re.compile(r"controll?ers?|control[_-]?planes?|masters?", re.
 def notes(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
     """Return each note with its key. None is an error, because the nodes may have another release or files of their own."""
     result = [*_addresses(cfg), *_without_effect(cfg, pillar), *_marks(cfg, pillar), *_kept_runc(cfg, pillar)]
+    result += flannel_advice.of_flags(cfg)
     members = workers.declared(cfg).values()
     for pool in ("", *cfg["pools"]):
         own, users = workers.settings(cfg, pool), [node for node in members if node.pool == pool]
@@ -30,6 +31,7 @@ def notes(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
         entries: dict[Path, str] = {}
         for path, text in (
             *kubelet_advice.notes(cfg, own, written, users),
+            *flannel_advice.of_settings(cfg, own),
             *runtime_advice.notes(own, written),
             *registry_advice.notes(cfg, own, written),
         ):

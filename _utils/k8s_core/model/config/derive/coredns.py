@@ -1,14 +1,15 @@
-"""This module turns the pillar key ``coredns`` into a Corefile, and finds the errors in that key."""
+"""This module turns the pillar key ``coredns`` into a Corefile."""
 
-import re
-from collections.abc import Iterable, Iterator, Sequence
+import ipaddress
+from collections.abc import Sequence
 
-from k8s_core.model.config.grammar.dns_values import canonical
-from k8s_core.model.config.node_schema import DnsServer
+from k8s_core.errors import suppress
+from k8s_core.model.config.grammar.dns_values import canonical, is_within
+from k8s_core.model.config.node_schema import RESOLVER, DnsServer
 from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import DnsZone, Shared
-from k8s_core.model.util import net
+from k8s_core.model.formats.corefile import block, directives
 
 KEY = f"{PILLAR}:coredns"
 HEALTH_PORT, READY_PORT, METRICS_PORT = 8080, 8181, 9153
@@ -23,43 +24,55 @@ OWN_OBJECTS = {  # the API version, by kind, namespace and name
     ("ClusterRoleBinding", None, NAME): "rbac.authorization.k8s.io/v1",
 }
 MOST_FORWARDERS = 15  # CoreDNS takes no more
+KUBERNETES = ("pods insecure", "ttl 30")  # the options of that plugin
 
 
-def server(cfg: Shared) -> DnsServer:
+def address(cfg: Shared) -> str:
+    """Return the address of the Service."""
+    return str(placeholders.values(cfg, None)["dns_ip"])
+
+
+def server(cfg: Shared, inherited: list[str] | None = None) -> DnsServer:
+    """Return the declared CoreDNS. ``inherited`` has the servers of the nodes, as ``dns_forwarders`` chooses them."""
     return {
         "image": cfg["coredns"]["image"],
-        "corefile": corefile(cfg),
+        "corefile": corefile(cfg, inherited),
         "replicas": int(cfg["coredns"]["replicas"] or 0),
         "domain": canonical(cfg["cluster"]["domain"]),
-        "address": placeholders.values(cfg, None)["dns_ip"],
+        "address": address(cfg),
         "is_dual_stack": "," in cfg["cluster"]["service_cidr"],
+        "inherited": inherited,
     }
 
 
-def corefile(cfg: Shared) -> str:
+def corefile(cfg: Shared, inherited: Sequence[str] | None = None) -> str:
     """Return the configuration of CoreDNS. It has no ``reload``, because a pod keeps the Corefile with which it was tested."""
     own, domain = cfg["coredns"], canonical(cfg["cluster"]["domain"])
-    kubernetes = ["pods insecure", "ttl 30"]
+    forwarders = own["forwarders"] or ([RESOLVER] if inherited is None else inherited)
     general = [
-        _block("health", [f"lameduck {LAMEDUCK_S}s"]),
+        block("health", [f"lameduck {LAMEDUCK_S}s"]),
         "ready",
-        _block(f"kubernetes {domain} in-addr.arpa ip6.arpa", [*kubernetes, "fallthrough in-addr.arpa ip6.arpa"]),
-        _forward(own["forwarders"]),
-        _block("cache 30", [f"disable success {domain}", f"disable denial {domain}"]),  # a new Service resolves at once
+        block(f"kubernetes {domain} in-addr.arpa ip6.arpa", [*KUBERNETES, "fallthrough in-addr.arpa ip6.arpa"]),
+        *_forward(forwarders),
+        block("cache 30", [f"disable success {domain}", f"disable denial {domain}"]),  # a new Service resolves at once
         "loop",
         "loadbalance",
     ]
-    zones = {canonical(name): _zone(zone, own["forwarders"]) for name, zone in own["zones"].items()}
-    if any(_is_within(domain, name) for name in zones):  # a query goes to the longest zone that matches
-        zones[domain] = ["ready", _block("kubernetes", kubernetes), "loadbalance"]
+    # A query goes only to the longest zone that matches, so a zone must not hide the names or the addresses of the cluster.
+    zones = {canonical(name): _with_reverse_names(cfg, name, _zone(zone, forwarders)) for name, zone in own["zones"].items()}
+    if any(is_within(domain, name) for name in zones):
+        zones[domain] = ["ready", block("kubernetes", KUBERNETES), "loadbalance"]
     blocks = [(".", general), *sorted(zones.items())]
-    return "".join(_block(f"{name}:53", [*_monitoring(entries), *entries]) + "\n" for name, entries in blocks)
+    return "".join(block(f"{name}:53", [*_monitoring(entries), *entries]) + "\n" for name, entries in blocks)
+
+
+def _plugins(entries: Sequence[str]) -> set[str]:
+    return {directive.name for directive in directives("\n".join(entries))}
 
 
 def _monitoring(entries: Sequence[str]) -> list[str]:
     """Return the plugins that each zone gets. A zone's text may have them already, and CoreDNS takes each only once."""
-    present = re.findall(r"^\s*(\S+)", "\n".join(entries), re.M)
-    return [line for line in ("errors", f"prometheus :{METRICS_PORT}") if line.split()[0] not in present]
+    return [line for line in ("errors", f"prometheus :{METRICS_PORT}") if line.split()[0] not in _plugins(entries)]
 
 
 def _zone(zone: DnsZone, general: Sequence[str]) -> list[str]:
@@ -67,56 +80,31 @@ def _zone(zone: DnsZone, general: Sequence[str]) -> list[str]:
         return [zone["text"]]
     hosts = [f"{address} {canonical(name)}" for name, addresses in sorted(zone.get("hosts", {}).items()) for address in addresses]
     # Without a file of its own, the plugin would serve the pod's /etc/hosts, too.
-    fixed = [_block("hosts /dev/null", [*hosts, "ttl 30", "fallthrough"])] if hosts else []
-    return [*fixed, _forward(zone.get("forwarders") or general), "cache 30", "loop", "loadbalance"]
+    fixed = [block("hosts /dev/null", [*hosts, "ttl 30", "fallthrough"])] if hosts else []
+    return [*fixed, *_forward(zone.get("forwarders") or general), "cache 30", "loop", "loadbalance"]
 
 
-def _forward(forwarders: Sequence[str]) -> str:
-    return _block(f"forward . {' '.join(forwarders) or '/etc/resolv.conf'}", ["max_concurrent 1000"])
+def _with_reverse_names(cfg: Shared, zone: str, entries: list[str]) -> list[str]:
+    """Let a reverse zone answer for the Services and pods in it. All other addresses, also those of nodes, stay the site's."""
+    cluster = cfg["cluster"]
+    ranges = [text for text in f"{cluster['service_cidr']},{cluster['pod_cidr']}".split(",") if _covers_part(zone, text)]
+    if not ranges or "kubernetes" in _plugins(entries):
+        return entries
+    return [block(f"kubernetes {canonical(cluster['domain'])} {' '.join(ranges)}", [*KUBERNETES, "fallthrough"]), *entries]
 
 
-def _block(head: str, entries: Iterable[str]) -> str:
-    return "\n".join([f"{head} {{", *(f"    {line}".rstrip() for entry in entries for line in entry.splitlines()), "}"])
+def _covers_part(zone: str, cidr: str) -> bool:
+    """Tell whether a zone has the reverse name of any address in a range."""
+    network, labels = ipaddress.ip_network(cidr), canonical(zone).split(".")[::-1]
+    first, last = (own.reverse_pointer.split(".")[::-1][: len(labels)] for own in (network[0], network[-1]))
+    suffix, base = 2, 10 if network.version == 4 else 16  # the suffix is in-addr.arpa or ip6.arpa
+    if labels[:suffix] != first[:suffix] or len(labels) > len(first):
+        return False
+    with suppress(ValueError):  # a label such as 0-25, for a classless delegation
+        low, own, high = ([int(label, base) for label in name[suffix:]] for name in (first, labels, last))
+        return low <= own <= high
+    return False
 
 
-def errors(cfg: Shared) -> Iterator[str]:
-    """Yield each error with its key."""
-    own = cfg["coredns"]
-    if not own["managed"]:
-        return
-    address, domain = server(cfg)["address"], canonical(cfg["cluster"]["domain"])
-    if (ip := net.parse_ip(address)) and (ip.is_link_local or ip.is_loopback):
-        yield (
-            f"{PILLAR}:cluster:dns_ip: the Service of CoreDNS cannot have {address}. For a DNS cache on each node, write that "
-            "address as worker:files:kubelet.yaml:clusterDNS instead."
-        )
-    for name, document in cfg["objects"].items():
-        metadata = document.get("metadata", {})
-        if (document.get("kind"), metadata.get("namespace"), metadata.get("name")) in OWN_OBJECTS:
-            yield f"{PILLAR}:objects:{name}: {KEY}:managed maintains this {document['kind']}, too. Remove one of the two keys."
-    yield from _of_forwarders(f"{KEY}:forwarders", own["forwarders"], address)
-    names = [*map(canonical, own["zones"])]
-    for name, zone in own["zones"].items():
-        key = f"{KEY}:zones:{name}"
-        if names.count(canonical(name)) > 1:
-            yield f"{key}: this zone is there twice, in different spellings. Keep one."
-        if _is_within(name, domain):
-            yield f"{key}: would hide the names of Services, which end in {domain}. Write a zone outside of that domain."
-        if not any(zone.values()):
-            yield f"{key}: is empty, expected forwarders, hosts or text."
-        elif "text" in zone and len(zone) > 1:
-            yield f"{key}: text stands for the whole zone. Remove either text, or forwarders and hosts."
-        yield from _of_forwarders(f"{key}:forwarders", zone.get("forwarders", ()), address)
-        for host in (host for host in zone.get("hosts", ()) if not _is_within(host, name)):
-            yield f"{key}:hosts:{host}: is not in this zone. Write the full name, which ends in {canonical(name)}."
-
-
-def _of_forwarders(key: str, forwarders: Sequence[str], own_address: str) -> Iterator[str]:
-    if own_address in forwarders:
-        yield f"{key}: {own_address} is CoreDNS itself (cluster:dns_ip). Write the servers that know the other names."
-    if len(forwarders) > MOST_FORWARDERS:
-        yield f"{key}: has {len(forwarders)} servers, and CoreDNS takes at most {MOST_FORWARDERS}."
-
-
-def _is_within(name: str, zone: str) -> bool:
-    return f".{canonical(name)}".endswith(f".{canonical(zone)}")
+def _forward(forwarders: Sequence[str]) -> list[str]:
+    return [block(f"forward . {' '.join(forwarders)}", ["max_concurrent 1000"])] if forwarders else []

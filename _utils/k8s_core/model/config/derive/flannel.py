@@ -18,7 +18,7 @@ VNI, PORT = 1, 8472  # the defaults of Flannel and of Linux
 PREFIX = "kube-annotation-prefix"
 # The fields of the net-conf that follow from other keys, in lower case.
 DERIVED = dict.fromkeys(("network", "ipv6network", "enableipv4", "enableipv6"), "cluster:pod_cidr")
-REPEATED = ("iface", "iface-regex")  # flags that flanneld takes once for each candidate
+REPEATED = flags.OF_FLANNELD
 OWN_FLAGS = ("kube-subnet-mgr", "net-config-path", "subnet-file")
 RBAC, ROLE = "rbac.authorization.k8s.io", "kubernetes-controller:flannel"
 # Kubelets have these rights already, unless kube-proxy's binding is removed.

@@ -6,6 +6,7 @@ from typing import Any
 from k8s_core.model.config.grammar import kinds, values
 from k8s_core.model.config.grammar.kinds import Invalid, Scalar
 from k8s_core.model.config.grammar.node_values import Words
+from k8s_core.model.formats import corefile
 from k8s_core.model.util import net
 
 LABEL = r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9])?"
@@ -17,8 +18,17 @@ def canonical(domain: str) -> str:
     return domain.lower().removesuffix(".")
 
 
+def is_within(name: str, zone: str) -> bool:
+    return f".{canonical(name)}".endswith(f".{canonical(zone)}")
+
+
 def _forwarder(value: Any) -> str:
-    word: str = values.word(value)
+    word: str = values.word(value).removeprefix("dns://")
+    if protocol := re.match(r"[a-z0-9]+://", word, re.I):
+        raise Invalid(
+            f"takes only servers of plain DNS, as ADDRESS or ADDRESS:PORT. For {protocol[0]}, give a zone a `text` with "
+            "`forward` (docs/dns.md)"
+        )
     match = re.fullmatch(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})", word)
     ip, port = (net.parse_ip(match[1] or match[2]), int(match[3])) if match else (net.parse_ip(word.strip("[]")), 53)
     if not ip or "%" in word or not 0 < port < 1 << 16:
@@ -32,17 +42,23 @@ def _block(value: Any) -> str:
     text: str = values.text(value).strip()
     if not text:
         raise ValueError
-    depth = 0
-    for word in re.findall(r'"(?:\\.|[^"\\])*"|#.*|\S+', text):
-        depth += {"{": 1, "}": -1}.get(word, 0)
-        if depth < 0:
-            break
-    if depth:
-        raise Invalid("has braces that do not match. Write only what stands between the braces of the zone's block")
+    try:
+        corefile.directives(text)
+    except corefile.UnclosedQuote:
+        raise Invalid("has a quote without an end") from None
+    except corefile.UnmatchedBrace:
+        raise Invalid("has braces that do not match. CoreDNS sees a brace only if it has spaces around it") from None
     return text
 
 
-name = values.matching("a DNS name, such as db.example.com", NAME)
+def _name(value: Any) -> str:
+    word: str = values.word(value)
+    if ip := net.parse_ip(word):
+        raise Invalid(f"{word} is an address, expected a name. To look up its name, write {ip.reverse_pointer}")
+    return word
+
+
+name = values.matching("a DNS name, such as db.example.com", NAME, clean=_name)
 key = values.matching("a DNS name, such as corp.example.com", NAME, "not {words}", values.text.function)
 forwarders = Words(
     Scalar("an IP address, with or without a port", _forwarder, values.STRING, kinds.IS_NOT), optional=True, distinct=True

@@ -25,6 +25,12 @@ LISTS = (
     *("cipher-suites", "client-cert-allowed-hostname", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"),  # of etcd
 )
 MAPS = ("feature-gates", "runtime-config")  # a second flag adds to the first
+OF_KUBELET = (  # likewise, or to its list
+    *("allowed-unsafe-sysctls", "cluster-dns", "enforce-node-allocatable", "eviction-hard", "eviction-minimum-reclaim"),
+    *("eviction-soft", "eviction-soft-grace-period", "kube-reserved", "node-labels", "qos-reserved", "system-reserved"),
+    "topology-manager-policy-options",
+)
+OF_FLANNELD = ("iface", "iface-regex")  # it takes these once for each candidate
 NAME = re.compile(r"[a-z0-9][a-z0-9.-]*")
 SEVERAL = {"service-account-issuer": r"[,\s]", "service-account-key-file": ",", "oidc-required-claim": r",\s*\w+="}
 ARGUMENT = re.compile(r"(-*[A-Za-z][\w.-]*)(?:(?: ?= ?| +)(.*))?", re.S)
@@ -80,6 +86,7 @@ class Flags(Table):
     """Parses flags from a dictionary, or from a list of ``--name=value`` or of kubeadm's ``{name: …, value: …}``."""
 
     entry: ValueKind = Value()
+    repeatable: tuple[str, ...] = ()  # further flags that this program takes several times
     words = "a dictionary of flags, or a list of --name=value"
 
     def items(self, value: Any) -> Iterator[tuple[Any, Any]]:
@@ -96,7 +103,7 @@ class Flags(Table):
             # The name of a null is not normalised: `--profiling: null` has never removed the flag, and gets a note.
             given.setdefault(_name(name) if part is not None and NAME.fullmatch(_name(name)) else name, []).append(part)
         for name, parts in given.items():
-            is_joined = isinstance(value, list) and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
+            is_joined = isinstance(value, list) and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS, *self.repeatable)
             yield from [(name, parts)] if is_joined else ((name, part) for part in parts)
 
     def _entry(self, name: str, value: Any, place: Place) -> Any:

@@ -137,6 +137,8 @@ def for_nodes(check: Scalar, limitable: tuple[str, ...]) -> Scalar:
 
 def _batch_size(value: Any) -> Any:
     is_percentage = isinstance(value, str) and re.fullmatch(PERCENTAGE, value.replace(" ", ""))
+    if isinstance(value, str) and "%" in value and not is_percentage:
+        raise Invalid(f"expected a whole percentage from 1% to 100%, or a number of nodes, found {outline(value)}")
     return value.replace(" ", "") if is_percentage else COUNT.function(value)
 
 

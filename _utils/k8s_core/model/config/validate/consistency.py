@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model.config import sections
-from k8s_core.model.config.derive import coredns, downloads, pod_security
+from k8s_core.model.config.derive import downloads, pod_security
 from k8s_core.model.config.grammar import flags, values
 from k8s_core.model.config.node_schema import KUBELET, PROXY
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Components, Config, Settings
-from k8s_core.model.config.validate import nesting, node_errors
+from k8s_core.model.config.validate import dns_errors, nesting, node_errors
 from k8s_core.model.util import messages, net, paths
 from k8s_core.model.util.paths import SHARED
 
@@ -48,7 +48,7 @@ LEAST_QUOTA = 10 * 1000 * 1000  # bytes; an empty cluster has more than one MB
 def of_keys(cfg: Declared) -> list[str]:
     """Compare the keys of the merged configuration with each other. Each value already has the right type."""
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    others = (nesting.errors, _destination, _objects, node_errors.errors, coredns.errors, pod_security.errors)
+    others = (nesting.errors, _destination, _objects, node_errors.errors, dns_errors.errors, pod_security.errors)
     return [fault for check in (*checks, *others) for fault in check(cfg)]
 
 

@@ -11,6 +11,7 @@ from k8s_core.model.config.grammar.kinds import Path
 from k8s_core.model.config.parse import fields
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import NodeSettings, Shared
+from k8s_core.model.config.validate import net_conf
 from k8s_core.model.util import messages, net, paths
 
 KUBELET_DIRECTORIES = ("/etc/kubernetes", "/var/lib/kubelet")
@@ -69,7 +70,7 @@ def _without_tunnel_address(cfg: Shared, members: Collection[DeclaredNode]) -> I
 
 def _of_settings(cfg: Shared, own: NodeSettings, has_nodes: bool) -> list[tuple[Path, str]]:
     result = [*_flags(own), *runtime.errors(own), *(_files(cfg, own) if has_nodes else ()), *_unmerged(cfg["worker"], own)]
-    return [*result, *flannel.errors_of_settings(cfg, own)] if cfg["flannel"]["managed"] else result
+    return [*result, *flannel.errors_of_settings(cfg, own), *net_conf.errors(cfg, own)] if cfg["flannel"]["managed"] else result
 
 
 def _rename_advice(node: DeclaredNode, is_listed: bool, taken: Collection[str]) -> str:
