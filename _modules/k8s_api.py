@@ -24,7 +24,7 @@ from k8s_core.machine.cluster import (
 from k8s_core.machine.cluster import manifests as manifest_files
 from k8s_core.model.config.types import Component
 from k8s_core.model.nodes.node_reports import NodeObject
-from k8s_core.model.objects.outcome import FileReport, Task
+from k8s_core.model.objects.outcome import Order, Reply
 from k8s_core.model.runs.call import CallOptions
 from k8s_core.model.runs.view import View
 from k8s_core.system import calls, deployed, pillar, salt_minion
@@ -61,11 +61,11 @@ def listed(names: list[str] | None = None, kubelets: list[str] | None = None) ->
 
 
 @offer
-def manifests(task: Task, ignore: list[str], digests: dict[str, str], wait_s: float = 0) -> dict[str, FileReport]:
-    """``read``, ``compare`` or ``apply`` the files of ``objects``, and return the report of each."""
+def manifests(order: Order, ignore: list[str], digests: dict[str, str]) -> Reply:
+    """Work on the files of ``objects`` for some seconds, and return the report of each."""
     api, config = _api(), pillar.valid(CALL)
     config["rollout"] = config["rollout"] | {"ignore": ignore}
-    return manifest_files.converge(CALL, api, config, task, wait_s, digests)
+    return manifest_files.work(CALL, api, config, order, digests)
 
 
 # Nodes
@@ -97,7 +97,6 @@ dns_service = offer_with(_running, probes.dns)
 restricted = offer_with(_running, policies.restricted)
 
 # Add-ons
-daemon_sets = offer_with(_running, manifest_files.progress)
 dns_survey = offer_with(_running, dns_server.survey)
 dns_apply = offer_with(_running, dns_server.apply)
 dns_progress = offer_with(_running, dns_server.progress)

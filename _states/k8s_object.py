@@ -71,11 +71,11 @@ def files_applied(name: str, api: Instance) -> Outcome:
     except (CommandExecutionError, OSError) as exc:
         return _failure(", ".join(config["manifests"]), exc)
     errors = [line for report in reports.values() for line in outcome.errors(report)]
-    headlines = [*filter(None, (outcome.headline(key, report, JOB.test) for key, report in reports.items()))]
-    warnings = [text for report in reports.values() for text in report["warnings"]]
+    headlines = {key: outcome.headline(key, report, JOB.test) for key, report in reports.items()}
+    warnings = [text for report in reports.values() for text in (*report["warnings"], *report["notes"])]
     return {
-        "changes": {key: "\n".join(lines) for key, report in reports.items() if (lines := outcome.listing(report))},
-        "comment": "\n".join([*headlines, *errors]) or "No object has to change.",
+        "changes": {key: "\n".join(outcome.listing(reports[key])) or text for key, text in headlines.items() if text},
+        "comment": "\n".join([*filter(None, headlines.values()), *errors]) or "No object has to change.",
         **({"result": False} if errors else {}),
         **({"warnings": warnings} if warnings else {}),
     }

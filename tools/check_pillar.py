@@ -28,8 +28,8 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Config
 from k8s_core.model.config.validate import consistency, predictions
-from k8s_core.model.objects import documents
-from k8s_core.system import mirror, pillar_files, rendering, schedules
+from k8s_core.model.objects import documents, pod_ranges
+from k8s_core.system import manifest_jobs, mirror, pillar_files, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 
 DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
@@ -264,7 +264,7 @@ def _check_manifests(cfg: Config, pillar: Mapping[str, Any], served: Sequence[Pa
     for name, entry in cfg["manifests"].items():
         if "source" in entry and served:
             paths = [root / entry["source"].removeprefix("salt://").partition("?")[0].lstrip("/") for root in served]
-            contents[name] = next((path.read_bytes() for path in paths if os.path.isfile(path)), None)
+            contents[name] = next((manifest_jobs.read(path) for path in paths if os.path.isfile(path)), None)
         elif "source" in entry:
             findings.notes.append(f"{documents.subject(name, entry)} was not checked. Name its root with --file-root.")
         elif (text := salt.utils.data.traverse_dict_and_list(pillar, entry["pillar"])) is None:
@@ -274,7 +274,9 @@ def _check_manifests(cfg: Config, pillar: Mapping[str, Any], served: Sequence[Pa
         elif not str(text).lstrip().startswith(ENCRYPTED):
             contents[name] = text
     entries = {name: cfg["manifests"][name] for name in contents}
-    findings.errors += documents.read_all(entries, contents, documents.reserved(cfg))[1].values()
+    manifests, errors = documents.read_all(entries, contents, documents.reserved(cfg))
+    findings.errors += errors.values()
+    findings.notes += unaccepted(cfg, pod_ranges.notes(manifests, entries, cfg["cluster"]["pod_cidr"]).values())
 
 
 def _absent_keys(cfg: Config, pillar: Mapping[str, Any]) -> Iterator[str]:

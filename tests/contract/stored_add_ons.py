@@ -44,15 +44,23 @@ class Api:
     def __exit__(self, *_: object) -> None:
         pass
 
-    def find(self, path: str) -> Any:
+    def find(self, path: str, **_: str) -> Any:
         if path in KINDS:
             kind, name = KINDS[path]
             return {"resources": [{"kind": kind, "name": name, "namespaced": True}]}
-        return self.objects.get(path)
+        return {"versions": [{"groupVersion": "batch/v1"}]} if path == "/apis/batch" else self.objects.get(path)
+
+    def items(self, path: str, **_: str) -> list[Any]:
+        return [document for own, document in self.objects.items() if own.rpartition("/")[0] == path]
 
     def call(self, path: str, method: str, text: str, **_: str) -> Any:
-        document = self.objects[path.partition("?")[0]] = json.loads(text)
-        self.applied.append(document["metadata"]["name"])
+        document = json.loads(text)
+        document["metadata"]["uid"] = name = document["metadata"]["name"]
+        document["metadata"].pop("finalizers", None)
+        if document["kind"] == "Job":
+            document["status"] = {"conditions": [{"type": "Complete", "status": "True"}]}
+        self.objects[f"{path}/{name}" if method == "POST" else path.partition("?")[0]] = document
+        self.applied.append(name)
         return document
 
 

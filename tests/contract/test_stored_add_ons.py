@@ -13,7 +13,7 @@ from k8s_core.machine.kubelet import layout
 from k8s_core.model.config import node_schema
 from k8s_core.model.nodes import dns_objects
 from k8s_core.model.nodes.dns_change import DEPLOYMENT
-from k8s_core.model.objects import outcome
+from k8s_core.model.objects import outcome, record
 from k8s_core.model.runs.result import Outcome
 from tests.support import interface
 from tests.support.simulated.simulated_dns import tag
@@ -51,19 +51,33 @@ def api(stored):
 def test_applied_files_are_not_applied_again_and_their_job_does_not_run_again(cluster, api):
     del api.objects["/apis/batch/v1/namespaces/default/jobs/migrate"]  # as after its time to live
     reports = script.apply_files(cluster, api, script.FILES)
-    assert (reports, api.applied) == (dict.fromkeys(script.FILES, outcome.blank()), [])
+    assert reports["add-on"] | {"is_due": False} == outcome.blank() and {*api.applied} <= {record.name_of("add-on")}
+    api.applied.clear()  # the record is migrated by now
+    assert (script.apply_files(cluster, api, script.FILES), api.applied) == (dict.fromkeys(script.FILES, outcome.blank()), [])
+
+
+def test_job_that_the_release_has_run_does_not_run_again_after_a_file_without_it(cluster, api):
+    del api.objects["/apis/batch/v1/namespaces/default/jobs/migrate"]
+    script.apply_files(cluster, api, {**script.FILES, "add-on": [script.SETTINGS]})
+    script.apply_files(cluster, api, script.FILES)
+    assert "migrate" not in api.applied
+
+
+def test_record_reveals_an_object_that_the_file_has_dropped(cluster, api):
+    (note,) = script.apply_files(cluster, api, {**script.FILES, "add-on": [script.JOB]})["add-on"]["notes"]
+    assert "kubectl -n default delete configmap/settings" in note
 
 
 def test_file_that_was_applied_once_stays_finished(cluster, api):
     reports = script.apply_files(cluster, api, {**script.FILES, "bootstrap": [script.SEED | {"data": {"size": "2"}}]})
-    assert (reports["bootstrap"], api.applied) == (outcome.blank(), [])
+    assert reports["bootstrap"] == outcome.blank() and {*api.applied} <= {record.name_of("add-on")}
 
 
 def test_record_reveals_a_field_that_the_file_has_dropped(cluster, api):
     reports = script.apply_files(
         cluster, api, {**script.FILES, "add-on": [script.SETTINGS | {"data": {"size": "1"}}, script.JOB]}
     )
-    assert api.applied == ["settings", outcome.record_name("add-on")]
+    assert {*api.applied} == {"settings", record.name_of("add-on")}
     assert [*reports["add-on"]["changed"]] == ["ConfigMap settings"]
 
 

@@ -431,6 +431,9 @@ class Api:
     def find(self, path):
         return {"resources": [{"kind": "ConfigMap", "name": "configmaps", "namespaced": True}]} if path == "/api/v1" else None
 
+    def items(self, path, **_):
+        return []
+
     def call(self, path, method, text, **_):
         document = json.loads(text)
         if document["metadata"]["name"] == "settings":
@@ -469,7 +472,8 @@ def served(bare, tmp_path):
 def converge(controller, task, text=None):
     """Do a task with the add-on, whose file had this text when the deploy began. Return its fault."""
     digests = {"add-on": hashlib.sha256(text.encode()).hexdigest()} if text else {}
-    return controller.call("k8s_api.manifests", task, [], digests, view=PINNING)["add-on"]["fault"]
+    order = {"task": task, "bookmark": None, "is_retry": False}
+    return controller.call("k8s_api.manifests", order, [], digests, view=PINNING)["reports"]["add-on"]["fault"]
 
 
 def test_file_that_changes_before_the_deploy_has_fetched_it_is_refused(bare, served, api):

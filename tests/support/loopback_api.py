@@ -1,24 +1,54 @@
 """Runs a real API server and its etcd on the loopback, for tests that need no nodes."""
 
 import contextlib
+import secrets
+import shutil
 import socket
 import subprocess
 
 import pytest
 import yaml
+from kclab import binaries, master
 
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.generation import live
 from k8s_core.model.config.derive.pod_security import FLAG, document
 from k8s_core.system import waiting
 from tests.support import TIMEOUT_S
+from tests.support.authority import Authority
 
 API = {"name": "kube-apiserver", "address": "127.0.0.1", "port": 0}
+TOKEN = secrets.token_hex()
 
 
 def free_port():
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return listener.getsockname()[1]
+
+
+def binaries_in(directory):
+    """Return {name: path} of the real binaries of the lab's releases on this machine. etcd's are unpacked into ``directory``."""
+    mirror = binaries.ensure(kubernetes=[master.RELEASE], etcd=[master.ETCD_RELEASE])
+    (archive,) = (mirror / f"etcd/v{master.ETCD_RELEASE}").glob("*.tar.gz")
+    shutil.unpack_archive(archive, directory)
+    kubernetes = (mirror / f"v{master.RELEASE}/bin/linux/{binaries.ARCH}").glob("kube*[!26]")
+    return {path.name: path for path in [*directory.glob("*/etcd*"), *kubernetes] if not path.suffix}
+
+
+@contextlib.contextmanager
+def standalone(directory):
+    """Yield a client and the command of kubectl, for a script that has none of pytest's fixtures."""
+    programs, authorities = binaries_in(directory / "etcd"), {name: Authority(name) for name in ("kubernetes", "front-proxy")}
+    key = authorities["kubernetes"].issue("service-account").key  # the API server takes the public key from it
+    with running(programs, authorities, dict.fromkeys(("service-account.pub", "service-account.key"), key), directory) as client:
+        yield client, kubectl(programs, directory / "cache")
+
+
+def kubectl(real_binaries, directory):
+    """Return the command of the real kubectl for the API server that runs, with all rights."""
+    flags = live.flags(API)
+    server = [f"--server=https://127.0.0.1:{flags['secure-port']}", f"--certificate-authority={flags['client-ca-file']}"]
+    return [real_binaries["kubectl"], "--kubeconfig=/dev/null", f"--cache-dir={directory}", *server, f"--token={TOKEN}"]
 
 
 @contextlib.contextmanager
@@ -35,6 +65,7 @@ def running(real_binaries, authorities, material, directory):
         "requestheader-client-ca-file": authorities["front-proxy"].crt,
         "service-account-key-file": material["service-account.pub"],
         "service-account-signing-key-file": material["service-account.key"],
+        "token-auth-file": f"{TOKEN},admin,admin,system:masters\n",
         FLAG: yaml.safe_dump(document(is_enforced=True)),
     }  # fmt: skip
     for name, text in texts.items():

@@ -10,17 +10,16 @@ KC_LAB names the lab, and each lane of a whole run has one of its own; KC_KEEP=1
 import math
 import os
 import re
-import shutil
 import textwrap
 import time
 from collections import Counter
 from pathlib import Path
 
 import pytest
-from kclab import binaries, host, master
+from kclab import binaries, host
 from kclab.lab import Lab
 
-from tests.support import ROOT, results, scenarios
+from tests.support import ROOT, loopback_api, results, scenarios
 from tests.support.nodes import leaks
 from tests.support.nodes.cluster import Cluster
 
@@ -199,12 +198,7 @@ def external_etcd():
 @pytest.fixture(scope="session")
 def real_binaries(tmp_path_factory):
     """{name: path} of the real binaries of the lab's releases on this machine, for tests that need no node."""
-    mirror = binaries.ensure(kubernetes=[master.RELEASE], etcd=[master.ETCD_RELEASE])
-    directory = tmp_path_factory.mktemp("etcd")
-    (archive,) = (mirror / f"etcd/v{master.ETCD_RELEASE}").glob("*.tar.gz")
-    shutil.unpack_archive(archive, directory)
-    kubernetes = (mirror / f"v{master.RELEASE}/bin/linux/{binaries.ARCH}").glob("kube*[!26]")
-    return {path.name: path for path in [*directory.glob("*/etcd*"), *kubernetes] if not path.suffix}
+    return loopback_api.binaries_in(tmp_path_factory.mktemp("etcd"))
 
 
 def boot(suffix="", count=None):

@@ -5,11 +5,12 @@ import json
 import re
 
 import pytest
+import yaml
 from kclab import worker
 
 from tests.support import ROOT
 from tests.support.nodes import webhook
-from tests.support.nodes.two_workers import assert_runs_a_pod, run
+from tests.support.nodes.two_workers import assert_runs_a_pod, run, status
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
 FILES = {
@@ -74,12 +75,14 @@ def exists(cluster, *what):
 @pytest.fixture(scope="module")
 def cluster(bare_shared):
     lab = bare_shared.lab
-    lab.boot_with_mirror(workers=2)
+    lab.boot_with_mirror(workers=2, kubelets=True)
     worker.declare(lab, flannel=False, coredns=True)
     lab.nodes[2].kill()
-    yield variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, {"objects": FILES}, controllers=1)
+    yield variant(
+        bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, {"objects": FILES, "worker": {"on_controllers": False}}, controllers=1
+    )
     lab.pillar(None)
-    lab.boot(workers=0)
+    lab.remove_kubelets()
 
 
 def test_broken_file_is_refused_before_anything_is_installed(cluster):
@@ -150,9 +153,11 @@ def test_secret_from_the_pillar_is_applied_and_shows_nowhere(cluster):
 
 
 def test_update_of_the_pod_network_is_awaited_and_fails_with_its_pods(cluster):
-    cluster.pillar({"objects": {"network": {"timeout_s": 40}}})
     serve(cluster, "network", NETWORK.replace("image: lab.local/busybox:1", "image: lab.local/absent:1"))
-    assert "New pods of kube-system/pod-network are not available after 40 s" in run(cluster, "deploy", status=1)
+    for timeout_s in (20, 1):  # the second deploy finds no difference
+        cluster.pillar({"objects": {"network": {"timeout_s": timeout_s}}})
+        assert "DaemonSet kube-system/pod-network has 1 of 2 pods available" in run(cluster, "deploy", status=1)
+    cluster.pillar()
     serve(cluster, "network", NETWORK)
     run(cluster, "deploy")
     cluster.kubectl("-n", "kube-system", "rollout", "status", "daemonset/pod-network", "--timeout=60s")
@@ -167,3 +172,70 @@ def test_refused_object_fails_the_deploy_but_holds_up_no_other_change(cluster):
     assert "--v=3" in cluster.nodes[0].exec(["pgrep", "-af", "kube-scheduler"]).stdout
     run(cluster, "renew")
     assert "Nothing to do." in run(cluster, "deploy", "ignore=plain-mirror,manifests")
+
+
+def shop(*objects):
+    documents = [{"apiVersion": version, "kind": kind, "metadata": {"name": "shop"}, **rest} for version, kind, rest in objects]
+    return yaml.safe_dump_all(documents)
+
+
+def pods(command, name="shop"):
+    """Return the fields of a workload whose pods run like the webhook's, with another command."""
+    spec = json.loads(json.dumps(webhook.POD).replace('"secretName": "web"', '"secretName": "shop"'))
+    spec["containers"][0]["command"] = command
+    return {
+        "spec": {"selector": {"matchLabels": {"app": name}}, "template": {"metadata": {"labels": {"app": name}}, "spec": spec}}
+    }
+
+
+def test_dropped_binding_is_listed_and_a_daemon_set_that_cannot_start_is_named(cluster):
+    serve(cluster, "network", NETWORK)
+    role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
+    secret = ("v1", "Secret", {})
+    serve(cluster, "shop", shop(secret, ("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", {"roleRef": role})))
+    cluster.pillar({"objects": {"shop": {"source": "salt://k8s/shop.yaml", "timeout_s": 10}}})
+    run(cluster, "deploy")
+    serve(cluster, "shop", shop(secret, ("apps/v1", "DaemonSet", pods(["/absent"], "agent"))))
+    command = "kubectl delete clusterrolebinding.rbac.authorization.k8s.io/shop"
+    output = run(cluster, "deploy", status=1)
+    assert command in output and "DaemonSet default/shop has 0 of 2 pods available: its pod shop-" in output
+    output = run(cluster, "status", "timeout_s=40", status=1)
+    assert command in output and "objects:shop is unproven. DaemonSet default/shop has 0 of 2" in output
+    cluster.kubectl(*command.split()[1:])
+    assert not exists(cluster, "clusterrolebinding/shop")
+
+
+def test_webhook_is_registered_only_when_the_api_server_reaches_its_pods(cluster):
+    cluster.kubectl("delete", "daemonset/shop", "service/web", "deployment/web", "--ignore-not-found")
+    cluster.kubectl("create", "namespace", "customers")
+    certificate, key = webhook.pair()
+    hook = {
+        "name": "shop.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "web"}, "caBundle": base64.b64encode(certificate).decode()},
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "customers"}},
+        "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}],
+    }
+    service = {"metadata": {"name": "web"}, "spec": {"selector": {"app": "shop"}, "ports": [{"port": 443, "targetPort": 8443}]}}
+    others = [
+        ("v1", "Secret", {"stringData": {"pair.pem": (certificate + key).decode()}}),
+        ("v1", "Service", service),
+        ("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", {"webhooks": [hook]}),
+    ]
+    server = webhook.SERVER.replace('"/data"', '"/metadata/annotations"')
+    new_pod = ["-n", "customers", "run", "probe", "--image=any", "--dry-run=server", "-o", "json"]
+
+    def deploy(program, exit_status, timeout_s, **pillar):
+        serve(cluster, "shop", shop(*others, ("apps/v1", "Deployment", pods([program, "-c", server]))))
+        cluster.pillar({"objects": {"shop": {"source": "salt://k8s/shop.yaml", "timeout_s": timeout_s}}, **pillar})
+        return run(cluster, "deploy", status=exit_status)
+
+    output = deploy("/usr/bin/pyhton3", 1, 10)
+    assert "Deployment default/shop has 0 of 1 pods available" in output and "is held back" in output and "healthy" not in output
+    assert "admitted" not in cluster.kubectl(*new_pod).stdout
+    assert "worker:on_controllers" in deploy("/usr/bin/python3", 1, 30) and "admitted" not in cluster.kubectl(*new_pod).stdout
+    assert [own["next"] for own in status(cluster) if own["cause"] == "ManifestsUnproven"] == ["salt-run k8s_rollout.deploy"]
+    deploy("/usr/bin/python3", 0, 120, worker={"on_controllers": True})
+    assert "admitted" in cluster.kubectl(*new_pod).stdout
+    assert not [own for own in status(cluster) if own["cause"] == "ManifestsUnproven"]

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from k8s_core.master.pki import shares
 from k8s_core.model.formats import go_yaml
+from k8s_core.model.objects import stream
 from k8s_core.system.pki import kubeconfig
 
 LOOKALIKES = [
@@ -67,6 +68,28 @@ def test_documents_are_read_as_go_reads_them(read):
     ((_, document),) = go_yaml.load_all(text)
     # Go has no integers above 2**63 in an object, and writes them as floats.
     assert [(ours, theirs) for ours, theirs in zip(document["data"], read(text), strict=True) if not is_same(ours, theirs)] == []
+
+
+HEAD = '"apiVersion": "example.com/v1", "kind": "Text", "metadata": {"name": "text"}'
+TEXT = "apiVersion: example.com/v1\nkind: Text\nmetadata: {name: text}\ndata:\n"
+STREAMS = [
+    *(f"{TEXT}  k: {style}\n    x{end}" for style in ("|", ">", "|+", "|-") for end in ("", "\n\n---\n")),
+    f"{TEXT}  k: |\n    x\n    y\n".replace("\n", "\r\n"),
+    f"{TEXT}  k: 1\n---#next\n{TEXT}  k: 2\n...\n--- \n",
+    f'{{{HEAD}, "data": ["\\ud83d\\udd25", "\\ud83d", "\\/", 1.0, 1e3, 0.5, "\x7f"]}}',
+    f' {{{HEAD}, "data": 1}}{{{HEAD}, "data": 2}}\n\t{{{HEAD}, "data": 3, "data": 4}}',
+    f'{{{HEAD}, "data": 1}}\n---\n{{{HEAD}, "data": yes}}\n---\n{TEXT}  k: 1',
+    f'{{{HEAD}, "data": 010}}',
+]
+
+
+@pytest.mark.parametrize("text", STREAMS, ids=range(len(STREAMS)))
+def test_files_are_split_and_decoded_as_by_kubectl(real_binaries, text):
+    command = [real_binaries["kubectl"], "label", "--local", "--kubeconfig=/dev/null", "-f-", "a=b", "-ojsonpath={@}{'\\n'}"]
+    lines = subprocess.run(command, input=text.encode(), stdout=subprocess.PIPE, check=True).stdout.splitlines()
+    assert json.dumps([body["data"] for _, body in stream.documents(text)]) == json.dumps(
+        [json.loads(own)["data"] for own in lines]
+    )
 
 
 def is_same(ours, theirs):

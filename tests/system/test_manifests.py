@@ -1,45 +1,28 @@
 """Files of manifests against a real API server on the loopback. These tests need no nodes."""
 
-import itertools
+import contextlib
+import functools
 import json
+import shlex
+import subprocess
+import sys
 
 import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
-from k8s_core.machine.cluster import manifests, objects
+from k8s_core.machine.clients.apiserver import NO_ANSWER, ApiError
+from k8s_core.machine.cluster import manifest_pass, manifest_proof, manifest_records, manifests, objects
 from k8s_core.machine.generation import difference, live
 from k8s_core.model.checks import pod_security
 from k8s_core.model.checks.pod_security import LABEL
 from k8s_core.model.config.derive.pod_security import FILE
-from k8s_core.model.objects import outcome
-from k8s_core.system import pillar, waiting
+from k8s_core.model.objects import kinds, outcome, record
+from k8s_core.system import manifest_jobs, pillar, waiting
 from tests.support import TIMEOUT_S, loopback_api
 from tests.support.loopback_api import API
-
-NUMBERS = itertools.count()
-CONFIG = "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {}}}\ndata: {}\n---\n"
-POD = "{metadata: {labels: {a: b}}, spec: {restartPolicy: POLICY, containers: [{name: main, image: 'IMAGE'}]}}"
-SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\nstringData: {{{}}}\n---\n"
-
-
-def workload(image="agent:1", kind="DaemonSet"):
-    template = POD.replace("IMAGE", image).replace("POLICY", "Never" if kind == "Job" else "Always")
-    version, selector = ("batch/v1", "") if kind == "Job" else ("apps/v1", "selector: {matchLabels: {a: b}}, ")
-    return f"apiVersion: {version}\nkind: {kind}\nmetadata: {{name: agent}}\nspec: {{{selector}template: {template}}}\n---\n"
-
-
-def definition(group, plural="widgets", **properties):
-    schema = {"type": "object", "properties": {name: {"type": kind} for name, kind in ({"size": "integer"} | properties).items()}}
-    versions = [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}]
-    spec = {"group": group, "scope": "Namespaced", "names": {"kind": "Widget", "plural": plural}, "versions": versions}
-    head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
-    return yaml.safe_dump({**head, "metadata": {"name": f"{plural}.{group}", "creationTimestamp": None}, "spec": spec}) + "---\n"
-
-
-def widget(group, fields="size: 1"):
-    return f"apiVersion: {group}/v1\nkind: Widget\nmetadata: {{name: one}}\n{fields}\n---\n"
+from tests.support.manifest_site import AVAILABLE, CONFIG, NUMBERS, SECRET, Site, definition, widget, workload
 
 
 @pytest.fixture(scope="module")
@@ -49,52 +32,30 @@ def client(real_binaries, authorities, material, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
+def kubectl(client, real_binaries, tmp_path_factory):
+    """Return a function that runs the real kubectl, and returns its output."""
+    command = loopback_api.kubectl(real_binaries, tmp_path_factory.mktemp("kubectl"))
+    return lambda *words, text=None: (
+        subprocess.run([*command, *words], input=text, stdout=subprocess.PIPE, text=True, check=True).stdout
+    )
+
+
+@pytest.fixture(scope="module")
 def served(new_minion, tmp_path_factory):
     """A minion, and a directory that its file server serves."""
     root = tmp_path_factory.mktemp("served")
     return new_minion(file_roots=[root]), root
 
 
-class Site:
-    """One file with a name, a namespace and an API group that no other test has."""
-
-    def __init__(self, client, minion, root):
-        self.client, self.minion, self.name = client, minion, f"file-{next(NUMBERS)}"
-        self.group, self.path = f"{self.name}.example.com", root / f"{self.name}.yaml"
-        self.entry = {"source": f"salt://{self.path.name}", "namespace": self.name}
-        self.settings, self.admission = {}, {FILE: {"pod_security": "warn"}}
-
-    def run(self, text=None, task="apply", wait_s=0, **entry):
-        if text is not None:
-            self.path.write_text(text)
-        self.entry |= entry
-        return self.minion.run(manifests.converge, API, self.config, task, wait_s)[self.name]
-
-    @property
-    def config(self):
-        others = {"objects": {}, "coredns": {"managed": False}, "flannel": {"managed": False}, "rollout": {"ignore": []}}
-        others["components"] = {"kube-apiserver": {"home": "/nowhere", "files": self.admission}}
-        return {"manifests": {self.name: self.entry}, **others, **self.settings}
-
-    def url(self, resource, root="/api/v1"):
-        return f"{root}/namespaces/{self.name}/{resource}"
-
-    def get(self, *place):
-        return self.client.find(self.url(*place))
-
-    def edit(self, resource, **fields):
-        self.client.call(self.url(resource), "PATCH", fields, content_type="application/merge-patch+json")
-
-    def revision(self):
-        """Return the revision of the last write to any ConfigMap or Secret."""
-        items = [item for resource in ("configmaps", "secrets") for item in self.client.items(f"/api/v1/{resource}")]
-        return max(int(item["metadata"]["resourceVersion"]) for item in items)
-
-
 @pytest.fixture
-def site(client, served):
+def site(client, served, monkeypatch):
+    """A file in a cluster without nodes, in which nothing waits for pods."""
+    monkeypatch.setattr(manifest_proof, "SETTLE_S", 0)
+    monkeypatch.setattr(manifest_jobs, "MAX_PAUSE_S", 0.2)
     yield Site(client, *served)
     served[0].reset({"something": "else"})
+    monkeypatch.undo()
+    client.call(f"{manifest_records.PATH}?fieldSelector=metadata.name!%3Dextension-apiserver-authentication", "DELETE")
 
 
 def test_one_run_applies_a_file_in_any_order_and_the_next_has_nothing_to_do(site):
@@ -107,6 +68,9 @@ def test_one_run_applies_a_file_in_any_order_and_the_next_has_nothing_to_do(site
     kinds = ["Namespace", "CustomResourceDefinition", "ClusterRole", "ConfigMap", "DaemonSet", "Widget"]
     assert [label.split()[0] for label in report["created"]] == kinds
     assert site.get("configmaps/a")["data"] == {"rule": "{{ x }} 😀", "sign": "=", "day": "2026-01-02"}
+    assert "is unproven" in report["warnings"][0] and "has no nodes" in report["warnings"][0]
+    site.settle()
+    site.run()
     revision = site.revision()
     assert site.run(task="compare") == site.run() == outcome.blank() and site.revision() == revision
 
@@ -120,7 +84,7 @@ def test_always_shows_and_applies_what_differs_and_deletes_no_object(site):
     assert '+ spec.template.spec.containers[main].image: "agent:2"' in preview["changed"]["DaemonSet agent"]
     assert site.run()["changed"] == preview["changed"]
     assert (site.get("configmaps/a")["data"], site.get("configmaps/b")["data"]) == ({"kept": "a"}, {"x": "a", "foreign": "a"})
-    assert site.get("configmaps/c") and site.run(task="compare") == outcome.blank()
+    assert site.get("configmaps/c") and not site.run(task="compare")["changed"]
 
 
 def test_once_leaves_edits_and_deletions_until_its_record_is_deleted(site):
@@ -129,7 +93,7 @@ def test_once_leaves_edits_and_deletions_until_its_record_is_deleted(site):
     site.edit("configmaps/a", data={"x": "edited"})
     site.client.call(site.url("configmaps/b"), "DELETE")
     assert site.run("not: [yaml") == outcome.blank() and site.get("configmaps/b") is None
-    site.client.call(f"{manifests.RECORDS}/{outcome.record_name(site.name)}", "DELETE")
+    site.client.call(f"{manifest_records.PATH}/{record.name_of(site.name)}", "DELETE")
     report = site.run(text)
     assert (report["created"], [*report["changed"]]) == (["ConfigMap b"], ["ConfigMap a"])
 
@@ -153,13 +117,8 @@ def test_webhook_without_pods_holds_up_only_its_custom_resource(site):
     hook["clientConfig"] = {"service": {"name": "absent", "namespace": site.name}}
     hook["namespaceSelector"] = {"matchLabels": {"kubernetes.io/metadata.name": site.name}}
     head = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
-    text = (
-        json.dumps({**head, "metadata": {"name": site.name}, "webhooks": [hook]})
-        + "\n---\n"
-        + workload()
-        + definition(site.group)
-    )
-    assert outcome.errors(site.run(text)) == []
+    objects.apply(API, {**head, "metadata": {"name": site.name}, "webhooks": [hook]})
+    assert outcome.errors(site.run(text := definition(site.group))) == []
     assert waiting.until(lambda: site.run(text + widget(site.group), "compare")["created"], TIMEOUT_S, 0.1)
     assert waiting.until(lambda: site.run(text + widget(site.group, f"size: {next(NUMBERS)}"))["waiting"], TIMEOUT_S, 0.1)
     assert "failed calling webhook" in site.run()["waiting"][0]
@@ -177,7 +136,7 @@ def test_preview_does_not_judge_a_resource_by_its_former_definition(site):
 
 def test_definition_that_is_never_established_is_an_error(site, monkeypatch):
     site.run(definition(site.group))
-    monkeypatch.setattr(manifests, "ESTABLISHED_S", 2)
+    monkeypatch.setattr(manifest_pass, "ESTABLISHED_S", 0.5)
     for _ in range(2):
         assert "it is not established" in site.run(definition(site.group, "gadgets"))["refused"][0]
 
@@ -204,11 +163,11 @@ def test_job_runs_once_for_each_content_and_is_never_deleted(site):
     job = site.url("jobs/agent?propagationPolicy=Background", "/apis/batch/v1")
     site.run(workload(kind="Job"))
     (reason,) = site.run(workload("agent:2", "Job"))["refused"]
-    assert reason.endswith(f"`kubectl -n {site.name} delete job agent`")
+    assert reason.endswith(f"`kubectl -n {site.name} delete job.batch/agent`")
     site.client.call(job, "DELETE")
     assert site.run()["created"] == ["Job agent"]
     site.client.call(job, "DELETE")
-    assert site.run() == outcome.blank()
+    assert site.run()["created"] == [] and site.run() == outcome.blank()
 
 
 def test_secret_shows_in_no_report_and_no_record(site):
@@ -217,7 +176,9 @@ def test_secret_shows_in_no_report_and_no_record(site):
     assert "every minion can read" in reports[0]["warnings"][0] and site.run() == outcome.blank()
     reports.append(site.run(SECRET.format("a: [hunter3]")))
     assert reports[-1]["refused"] and "hunter" not in json.dumps(reports)
-    assert f"secret /Secret/{site.name}/login" in manifests._record(site.client, site.name)["objects"]
+    site.run(SECRET.format("a: hunter1"))
+    recorded = site.record
+    assert site.run(SECRET.format("a: hunter2"))["changed"] and site.record == recorded
 
 
 def test_file_from_the_pillar_shows_no_value_and_gets_no_warning(site):
@@ -254,9 +215,10 @@ def test_pod_network_is_refused_beside_flannel_until_it_was_allowed_once(site):
     site.settings["rollout"] = {"ignore": ["pod-network"]}
     assert "DaemonSet agent" in site.run()["created"]
     del site.settings["rollout"]
-    assert site.run(network("agent:2"))["rolling"] == {(name := f"{site.name}/agent"): 0}
-    assert manifests.progress(API, [name, "default/gone"]) == {name: {"outdated": 0, "unavailable": 0}}
-    assert site.run("not read", apply="once") == outcome.blank() | {"is_network": True}
+    assert site.run(network("agent:2"))["lacks_network"]
+    site.settle()
+    assert not site.run()["lacks_network"]
+    assert site.run("not read", apply="once")["is_network"] and site.run() == outcome.blank() | {"is_network": True}
 
 
 @pytest.mark.parametrize("refused", [CONFIG.format("a", "{x: 1}") + workload(), workload().replace("image:", "imag:")])
@@ -294,6 +256,359 @@ def test_state_reports_the_same_changes_in_test_mode_and_none_in_a_second_run(si
     assert preview.changes == real.changes == {site.name: f"+ Namespace {site.name}\n+ ConfigMap a"} and not second.changes
     site.path.unlink()
     assert site.minion.state("k8s_object.files_applied", "a", api=API).result is False
+
+
+# -- A file is done when it works ---------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def with_node(site):
+    site.client.call(
+        "/api/v1/nodes", "POST", {"metadata": {"name": "w1"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    )
+    yield site
+    site.client.call("/api/v1/nodes", "DELETE")
+    site.client.call("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", "DELETE")
+
+
+@pytest.fixture
+def cut(monkeypatch):
+    """Return a function that makes the API server fall silent after so many writes. It returns the writes so far."""
+    send, writes, limit = apiserver.Client.send, [], [sys.maxsize]
+
+    def counting(self, path, method="GET", *arguments, **options):
+        if len(writes) >= limit[0]:
+            raise ApiError(path, NO_ANSWER, "connection reset")
+        response = send(self, path, method, *arguments, **options)
+        if method != "GET" and "dryRun" not in path:
+            writes.append((path, response["status"]))
+        return response
+
+    def after(count=sys.maxsize // 2):
+        limit[0] = len(writes) + count
+        return writes
+
+    monkeypatch.setattr(apiserver.Client, "send", counting)
+    monkeypatch.setattr(manifests, "CONNECTIONS", 1)
+    return after
+
+
+def add_pod(site, node="w1", **status):
+    spec = {"nodeName": node, "containers": [{"name": "main", "image": "a"}]}
+    pod = site.client.call(site.url("pods"), "POST", {"metadata": {"name": f"on-{node}", "labels": {"a": "b"}}, "spec": spec})
+    site.client.call(site.url(f"pods/on-{node}/status"), "PUT", pod | {"status": status})
+
+
+@pytest.mark.parametrize("mode", ["always", "once"])
+@pytest.mark.parametrize("kind", AVAILABLE)
+def test_file_stays_unproven_for_deploy_plan_and_status_until_its_workload_is_available(with_node, kind, mode):
+    site, resource = with_node, f"{kind.lower()}s/agent"
+    assert outcome.errors(site.run(workload("agnet:1", kind), apply=mode))
+    site.settle(resource, **AVAILABLE[kind] | {"availableReplicas": 0, "numberAvailable": 0})
+    add_pod(site, containerStatuses=[{"name": "main", "state": {"waiting": {"reason": "ErrImagePull", "message": "not found"}}}])
+    cause = f"{kind} {site.name}/agent has 0 of 1 pods available: its pod on-w1 on w1: ErrImagePull: not found."
+    assert outcome.errors(site.run())[0].endswith(cause) and site.status()["unproven"] == {site.name: cause}
+    assert "would be awaited" in outcome.headline("a", site.run(task="compare"), True) and site.run(task="check")["is_due"]
+    assert site.run(workload("agent:1", kind))["changed"]
+    site.settle(resource)
+    assert site.status()["unproven"] == {site.name: ""}
+    assert outcome.errors(site.run()) == [] and site.status()["unproven"] == {} and site.run(task="compare") == outcome.blank()
+
+
+def test_pod_that_is_ready_only_until_it_crashes_proves_nothing(with_node, monkeypatch):
+    monkeypatch.setattr(manifest_proof, "SETTLE_S", TIMEOUT_S)
+    with_node.run(workload())
+    with_node.settle()
+    assert "has yet to work for" in with_node.run()["unproven"][0]
+    with_node.settle(**AVAILABLE["DaemonSet"] | {"numberAvailable": 0})
+    assert with_node.run()["unproven"] and not any(entry.since for entry in with_node.record.entries.values())
+
+
+def test_change_that_leaves_the_pods_alone_is_not_blamed_for_them(with_node):
+    with_node.run(workload())
+    with_node.settle()
+    with_node.run()
+    with_node.settle(**AVAILABLE["DaemonSet"] | {"numberAvailable": 0})
+    report = with_node.run(workload().replace("{name: agent}", "{name: agent, labels: {chart: v2}}"))
+    assert report["changed"] and outcome.errors(report) == []
+
+
+def test_node_that_is_down_for_good_keeps_no_daemon_set_unproven(with_node):
+    site = with_node
+    site.client.call("/api/v1/nodes", "POST", {"metadata": {"name": "dead"}})
+    site.run(workload())
+    add_pod(site, conditions=[{"type": "Ready", "status": "True"}])
+    add_pod(site, "dead")
+    site.settle(**AVAILABLE["DaemonSet"] | {"desiredNumberScheduled": 3})
+    assert "is on dead, which is not Ready" in site.run()["unproven"][0]
+    site.settle(**AVAILABLE["DaemonSet"] | {"desiredNumberScheduled": 2})
+    assert outcome.errors(site.run()) == []
+
+
+def test_failed_job_keeps_its_file_unproven_until_the_printed_command_has_run(with_node, kubectl):
+    site, now = with_node, "2027-01-01T00:00:00Z"
+    assert "has not completed" in site.run(workload(kind="Job"))["unproven"][0]
+    failed = [{"type": name, "status": "True", "reason": "BackoffLimitExceeded"} for name in ("FailureTarget", "Failed")]
+    site.settle("jobs/agent", "/apis/batch/v1", conditions=failed, startTime=now, failed=1)
+    (reason,) = site.run()["refused"]
+    assert "has failed: BackoffLimitExceeded" in reason
+    kubectl(*shlex.split(reason.split("`")[1])[1:])
+    report = site.run()
+    assert (report["created"], outcome.errors(report), site.status()["unproven"]) == ([], [], {})
+
+
+@pytest.mark.parametrize("writes", range(1, 8))
+def test_interruption_after_any_write_runs_the_job_once_and_hides_no_broken_workload(with_node, cut, writes):
+    site = with_node
+    site.run(workload())
+    site.settle()
+    site.run()
+    log = cut(writes)
+    with contextlib.suppress(FormulaError):
+        site.run(workload("agent:broken") + workload(kind="Job"))
+    cut()
+    assert site.name in site.status()["unproven"]
+    for _ in range(2):
+        site.client.find(site.url("jobs/agent?propagationPolicy=Background", "/apis/batch/v1"), method="DELETE")  # it expires
+        assert any("DaemonSet" in line for line in site.run()["unproven"])
+    assert len([path for path, status in log if "/jobs/" in path and status == 201]) == 1
+    assert site.get("jobs/agent", "/apis/batch/v1") is None
+
+
+def test_former_file_undoes_a_change_that_was_interrupted_before_its_record(site, cut):
+    site.run(CONFIG.format("a", "{x: a}"))
+    cut(2)
+    with pytest.raises(FormulaError):
+        site.run(CONFIG.format("a", "{x: a, added: b}"))
+    cut()
+    assert site.run(CONFIG.format("a", "{x: a}"))["changed"] == {"ConfigMap a": ['- data.added: "b"']}
+
+
+def test_job_does_not_run_again_with_a_former_file_or_in_another_entry(site):
+    def deploy(text):
+        created = site.run(text)["created"]
+        site.client.call(site.url("jobs?propagationPolicy=Background", "/apis/batch/v1"), "DELETE")
+        return [label for label in created if label.startswith("Job")]
+
+    first, other = workload(kind="Job"), workload(kind="Job").replace("{name: agent}", "{name: other}")
+    texts = [first, other, first, workload("agent:2", "Job"), first, other, other]
+    assert [*map(deploy, texts)] == [["Job agent"], ["Job other"], [], ["Job agent"], [], [], []]
+    site.settings = {"manifests": {"renamed": site.entry}}
+    site.run(first + other)
+    assert site.reports["renamed"]["created"] == []
+
+
+def test_two_controllers_do_not_overwrite_each_others_record(site):
+    site.run(CONFIG.format("a", "{}"))
+    stale = manifest_records.load(site.client)[site.name]
+    site.run(workload(kind="Job"))
+    stale.record.is_unproven = True
+    with pytest.raises(ApiError, match="returned 409"):
+        stale.save(site.client)
+
+
+def guarded(site, resources=("pods",), group="", **fields):
+    """Return a Service for the pods of ``workload``, and a webhook that calls it."""
+    rules = [{"apiGroups": [group], "apiVersions": ["*"], "operations": ["CREATE"], "resources": [*resources]}]
+    hook = {"name": site.group, "admissionReviewVersions": ["v1"], "sideEffects": "None", "rules": rules, "timeoutSeconds": 1}
+    hook |= {"clientConfig": {"service": {"name": "hook", "namespace": site.name}}, **fields}
+    head = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
+    service = "apiVersion: v1\nkind: Service\nmetadata: {name: hook}\nspec: {selector: {a: b}, ports: [{port: 443}]}\n---\n"
+    return f"{service}{json.dumps({**head, 'metadata': {'name': site.name}, 'webhooks': [hook]})}\n---\n"
+
+
+def registered(site):
+    return site.client.find(f"/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/{site.name}")
+
+
+def test_webhook_and_its_custom_resources_wait_for_its_pods_but_others_do_not(with_node):
+    site, other = with_node, f"other.{with_node.group}"
+    text = guarded(site, ["*"], site.group) + workload(kind="Deployment") + definition(site.group) + widget(site.group)
+    report = site.run(text + definition(other) + widget(other))  # such as a certificate that the pods need
+    assert "is held back, as Deployment agent is not available yet" in report["unproven"][0] and not registered(site)
+    assert site.get("widgets/one", f"/apis/{other}/v1") and not site.get("widgets/one", f"/apis/{site.group}/v1")
+    site.settle("deployments/agent")
+    assert "has no ready pod at port 443" in site.run()["unproven"][0] and not registered(site)
+    assert site.status()["unproven"] == {site.name: ""}
+
+
+def test_aggregated_api_waits_for_its_pods(with_node):
+    spec = {"group": with_node.group, "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}
+    spec |= {"service": {"name": "hook", "namespace": with_node.name}, "insecureSkipTLSVerify": True}
+    api = {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": f"v1.{with_node.group}"}}
+    report = with_node.run(json.dumps(api | {"spec": spec}))
+    assert "does not exist" in report["unproven"][0] and report["created"] == [f"Namespace {with_node.name}"]
+
+
+def test_registered_webhook_that_blocks_pods_is_unproven_and_can_be_corrected_without_pods(with_node, kubectl):
+    site, nowhere = with_node, {"url": f"https://127.0.0.1:{loopback_api.free_port()}"}
+    site.run(guarded(site, clientConfig=nowhere) + workload())
+    assert not registered(site)
+    site.settle()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(manifest_proof, "SETTLE_S", 1)
+        assert waiting.until(lambda: "blocks the writes" in str(site.run()["unproven"]), TIMEOUT_S, 0.2)
+    assert f"delete validatingwebhookconfiguration.admissionregistration.k8s.io/{site.name}`" in site.run()["unproven"][0]
+    site.run(guarded(site, clientConfig=nowhere, failurePolicy="Ignore") + workload("agent:2"))
+    assert registered(site)["webhooks"][0]["failurePolicy"] == "Ignore"
+
+
+def test_waiting_does_not_fight_a_controller_that_edits_an_object(with_node):
+    site = with_node
+    site.path.write_text(CONFIG.format("a", "{x: a}") + workload())
+
+    def ask(order):
+        reply = site.minion.run(manifests.work, API, site.config, order, {})
+        site.edit("configmaps/a", data={"x": "edited"})
+        site.settle()
+        return reply
+
+    (series := manifest_jobs.Series(ask)).run("apply", {site.name: TIMEOUT_S})
+    assert series.reports[site.name]["changed"] == {} and not site.record.is_unproven
+
+
+# -- What a file drops --------------------------------------------------------------------------------------------------
+
+INSTALLERS = {
+    "Helm 3": ["create", "--field-manager=helm"],
+    "Helm 4": ["apply", "--server-side", "--field-manager=helm"],
+    "apply": ["apply"],
+    "apply with a manager": ["apply", "--field-manager=pipeline"],
+    "server-side": ["apply", "--server-side"],
+    "create": ["create"],
+}
+
+
+@pytest.mark.parametrize("installer", INSTALLERS)
+def test_dropped_fields_leave_an_object_that_another_tool_has_installed(site, kubectl, installer):
+    objects.apply(API, namespace(site.name, ""))
+    former = workload(kind="Deployment").replace("name: main,", "name: main, env: [{name: OLD, value: a}],")
+    former = former.replace("containers:", "initContainers: [{name: old, image: a}], containers:")
+    kubectl("-n", site.name, *INSTALLERS[installer], "-f-", text=former + CONFIG.format("a", "{kept: a, old: b}"))
+    kubectl("-n", site.name, "patch", "configmap/a", "-p", '{"data": {"edited": "c"}}')
+    preview = site.run(workload(kind="Deployment") + CONFIG.format("a", "{kept: a}"), "compare")
+    assert preview["changed"]["ConfigMap a"] == ['- data.old: "b"'] and site.get("configmaps/a")["data"]["old"]
+    assert site.run()["changed"] == preview["changed"] and site.get("configmaps/a")["data"] == {"kept": "a", "edited": "c"}
+    assert "old" not in json.dumps(site.get("deployments/agent", "/apis/apps/v1")["spec"]).lower()
+
+
+def test_what_kubectl_applies_after_the_takeover_stays(site, kubectl):
+    site.run(CONFIG.format("a", "{x: a}"))
+    kubectl("-n", site.name, "apply", "--server-side", "-f-", text=CONFIG.format("a", "{own: b}"))
+    site.run(CONFIG.format("a", "{x: b}"))
+    assert site.get("configmaps/a")["data"] == {"x": "b", "own": "b"}
+
+
+def test_definition_can_stop_preserving_unknown_fields_and_then_needs_no_dry_run(site):
+    text = definition(site.group).replace("  scope:", "  preserveUnknownFields: false\n  scope:")
+    patch = site.minion.fake(objects.patch, objects.patch)
+    site.run(text)
+    assert any(call.args[2].get("spec", {}).get("preserveUnknownFields") is False for call in patch.call_args_list)
+    patch.reset_mock()
+    assert site.run(task="compare") == outcome.blank() and not patch.called
+
+
+def delete_as_printed(kubectl, note):
+    for line in (line for line in note.splitlines() if line.startswith("  kubectl ")):
+        kubectl(*shlex.split(line)[1:], "--wait=false")
+
+
+def test_dropped_objects_are_listed_until_the_printed_commands_have_deleted_them(site, kubectl):
+    role = f"apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {{name: 'a b:{site.name}'}}\n---\n"
+    kept = CONFIG.format("a", "{}")
+    site.run(kept + CONFIG.format("b", "{}") + CONFIG.format("c", "{}") + role + definition(site.group) + widget(site.group))
+    kubectl("-n", site.name, "annotate", "configmap/c", "helm.sh/resource-policy=keep")
+    (note,) = site.run(kept, "compare")["notes"]
+    assert site.status()["notes"] == [] and site.run()["notes"] == site.run()["notes"] == site.status()["notes"] == [note]
+    assert all(word in note for word in ("configmap/b", "clusterrole.", "widget.", "also deletes all")) and "map/c" not in note
+    delete_as_printed(kubectl, note)
+    assert site.run()["notes"] == site.status()["notes"] == [] and site.get("configmaps/a") and not site.get("configmaps/b")
+
+
+def test_object_is_not_listed_while_another_entry_has_it_or_needs_it(site):
+    moved, inline = CONFIG.format("moved", "{}"), yaml.safe_load(CONFIG.format("inline", "{}").removesuffix("---\n"))
+    inline["metadata"]["namespace"] = site.name
+    needed = f"{json.dumps(namespace(site.name, 'baseline'))}\n---\n{definition(site.group)}"
+    site.run(f"{moved}{needed}{widget(site.group)}{json.dumps(inline)}")
+    site.path.with_name("second.yaml").write_text(moved)
+    site.settings = {"manifests": {site.name: site.entry, "second": site.entry | {"source": "salt://second.yaml"}}}
+    site.settings["objects"] = {"inline": inline}
+    assert site.run(widget(site.group), "compare")["notes"] == site.run()["notes"] == site.status()["notes"] == []
+
+
+@pytest.mark.parametrize("modes", [["always"], ["once"], ["always", "once"]])
+def test_objects_of_a_removed_entry_are_listed_unless_it_was_handed_over(site, modes):
+    for mode in modes:
+        site.run(CONFIG.format("a", "{}"), apply=mode)
+    site.settings = {"manifests": {}}
+    notes = (site.run() or outcome.blank())["notes"]
+    assert notes == site.status()["notes"] and ["delete configmap/a\n" in note for note in notes] == [True] * (
+        modes == ["always"]
+    )
+
+
+# -- Scopes and large files ---------------------------------------------------------------------------------------------
+
+
+def test_table_of_built_in_kinds_agrees_with_the_api_server(client):
+    services = client.items("/apis/apiregistration.k8s.io/v1/apiservices")
+    for spec in (own["spec"] for own in services if "onstart" in own["metadata"].get("labels", {}).values()):
+        group = spec.get("group", "")
+        for kind, resource in objects.kinds(client, f"{group}/{spec['version']}".lstrip("/")).items():
+            assert (kind in kinds.BUILT_IN[group]) is not resource["namespaced"], (group, kind)
+
+
+def test_two_files_cannot_share_an_object_whose_kind_only_the_cluster_knows_to_be_cluster_wide(site):
+    site.run(definition(site.group).replace("Namespaced", "Cluster"))
+    site.path.with_name("second.yaml").write_text(widget(site.group, "size: 2"))
+    site.settings = {"manifests": {site.name: site.entry, "second": {"source": "salt://second.yaml", "namespace": "second"}}}
+    site.run(widget(site.group), "compare")
+    assert f"Widget one is also in objects:{site.name}" in site.reports["second"]["fault"]
+
+
+def test_record_of_a_large_file_has_parts_and_once_keeps_an_edit(site, monkeypatch):
+    monkeypatch.setattr(record, "LINES", 10)
+    texts = [CONFIG.format(f"c{number}", "{x: a}") for number in range(35)]
+    assert len(site.run("".join(texts), apply="once")["created"]) == 36
+    assert len(manifest_records.load(site.client)[site.name].parts) == 4 and len(site.record.entries) == 35
+    site.edit("configmaps/c34", data={"x": "edited"})
+    assert site.run() == outcome.blank() and [*site.run(apply="always")["changed"]] == ["ConfigMap c34"]
+    site.client.call(site.url("configmaps"), "DELETE")
+    site.run(texts[0])
+    assert site.client.find(f"{manifest_records.PATH}/{record.name_of(site.name, 1)}") is None and len(site.record.entries) == 1
+
+
+def test_part_of_a_record_fits_into_a_config_map_with_the_longest_names(site):
+    stored = manifest_records.Stored(site.name)
+    for number in range(record.LINES + 1):
+        identity = kinds.Identity("g" * 253, "K" * 63, "n" * 63, f"{number:0253}")
+        stored.record.entries[identity] = record.Entry("d" * 16, True, True, True, True, 2**31, ["d" * 16] * 10)
+    stored.save(site.client)
+    assert site.record == stored.record
+
+
+@pytest.mark.parametrize("task", ["compare", "apply"])
+def test_large_file_shows_progress_stops_between_jobs_and_goes_on(site, monkeypatch, task):
+    monkeypatch.setattr(manifests, "JOB_S", 0)
+    site.path.write_text(workload() + CONFIG.format("bad", "{x: 1}") + "".join(CONFIG.format(f"c{n}", "{}") for n in range(25)))
+    said = []
+    ask = functools.partial(site.minion.run, manifests.work, API, site.config, digests={})
+    (series := manifest_jobs.Series(ask, lambda: len(said) == 2, said.append)).run(task, {})
+    assert series.is_stopped and said[0].endswith(" of 28 objects.") and len(series.reports[site.name]["created"]) < 10
+    report = site.run(task=task)
+    assert len({*series.reports[site.name]["created"], *report["created"]}) == (26 if task == "apply" else 27)
+    assert "expected string" in report["refused"][0] and site.get("daemonsets/agent", "/apis/apps/v1") is None
+
+
+def test_preview_tries_only_the_first_objects_in_a_namespace_that_does_not_exist(site, monkeypatch):
+    monkeypatch.setattr(manifest_pass, "TRIED_EARLY", 3)
+    patch = site.minion.fake(objects.patch, objects.patch)
+    report = site.run(CONFIG.format("a", "{x: 1}") + "".join(CONFIG.format(f"c{n}", "{}") for n in range(50)), "compare")
+    assert (patch.call_count, len(report["created"]), len(report["refused"])) == (4, 51, 1)
+
+
+def test_largest_config_map_can_be_applied_in_any_script(site):
+    assert outcome.errors(site.run(CONFIG.format("a", f"{{x: {'語' * (2**20 // 3)}}}"))) == []
 
 
 # -- Pod Security -------------------------------------------------------------------------------------------------------
@@ -395,5 +710,7 @@ def test_kube_system_needs_no_label(enforcing):
 
 def test_workload_that_is_applied_already_holds_up_no_deploy(site):
     assert outcome.errors(site.run(network())) == []
+    site.settle()
+    site.run()
     site.admission = {FILE: {"pod_security": "enforce"}}
     assert site.run(task="compare") == outcome.blank() | {"is_network": True}

@@ -590,7 +590,7 @@ class Cluster:
             "k8s_operation.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
             "k8s_controller.keep": lambda node, **_: simulated_pillar.keep(self, node, ORDER) or True,
-            "k8s_api.manifests": functools.partial(simulated_manifests.converge, self),
+            "k8s_api.manifests": functools.partial(simulated_manifests.work, self),
             "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(node),
             "k8s_adoption.inspect": self._inspect,
             "k8s_node.boot_status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
@@ -667,6 +667,7 @@ class Cluster:
         names = [other.kubelet.name or name for name, other in self.machines.items()]
         kubelets = {"nodes": self.kubelets.call("listed", node, None, names), "dns": self.dns} if self.serving(node) else {}
         kubelets |= {"restricted": [*self.policies]} if kubelets else {}
+        kubelets |= {"files": simulated_manifests.status(self)} if kubelets else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
             "version": VERSION,

@@ -10,23 +10,21 @@ from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver
 from k8s_core.machine.clients.apiserver import Client
 from k8s_core.machine.cluster import inventory
+from k8s_core.machine.cluster.webhooks import ADMISSION, POD, PROBE, WEBHOOK_S
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Instance
 from k8s_core.model.controllers.causes import Cause, Finding
 from k8s_core.model.util import messages
 from k8s_core.system import processes
 
-ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/"
-PROBE = {"metadata": {"name": "kubernetes-controller-probe"}}
 WRITES: dict[str, dict[str, Any]] = {
     "namespaces": PROBE,
     "namespaces/default/configmaps": PROBE,
     "namespaces/default/secrets": PROBE,
-    "namespaces/default/pods": {**PROBE, "spec": {"containers": [{"name": "probe", "image": "probe"}]}},
+    "namespaces/default/pods": PROBE | POD,
 }
 FAILED_CALL, DENIAL = r'failed calling webhook "([^"]+)"', r'admission webhook "([^"]+)" denied'
-WEBHOOK_S = 4
 Webhooks = list[tuple[str, dict[str, Any]]]  # each with the configuration that it belongs to
 
 

@@ -12,7 +12,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.machine.backup import scheduled
 from k8s_core.machine.clients import etcdctl
-from k8s_core.machine.cluster import nodes, policies, probes
+from k8s_core.machine.cluster import manifest_proof, nodes, policies, probes
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.generation import adoption, disk, edits
 from k8s_core.machine.operations import leftovers
@@ -54,7 +54,7 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
-    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(5)
+    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(6)
     api, deadline = components.get(API), None if timeout_s is None else Deadline(timeout_s)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
     listing = pool.submit(contextvars.copy_context().run, nodes.listed, api, probe=True) if api else None
@@ -62,6 +62,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
     dns_ip = placeholders.values(cfg, None)["dns_ip"]
     dns = pool.submit(contextvars.copy_context().run, probes.dns, api, dns_ip) if api else None
     restricting = pool.submit(contextvars.copy_context().run, policies.restricted, api) if api else None
+    files = pool.submit(contextvars.copy_context().run, manifest_proof.status, api, cfg) if api else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
         "version": VERSION,
@@ -88,6 +89,8 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         report["dns"] = service
     if (namespaces := _result(restricting, deadline)) is not None:
         report["restricted"] = namespaces
+    if records := _result(files, deadline):
+        report["files"] = records
     # The master reports the unfinished adoption, with its next command.
     previous = [
         name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)

@@ -11,8 +11,7 @@ from collections.abc import Collection, Mapping
 from k8s_core.errors import FormulaError
 from k8s_core.machine.clients import apiserver, progress
 from k8s_core.machine.clients.apiserver import ApiError, Client
-from k8s_core.machine.cluster import inventory, nodes
-from k8s_core.machine.probe import webhooks
+from k8s_core.machine.cluster import inventory, nodes, webhooks
 from k8s_core.model.backups.resources import Resource
 from k8s_core.model.checks import workloads
 from k8s_core.model.checks.impact import NAMED

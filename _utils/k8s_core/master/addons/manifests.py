@@ -1,11 +1,11 @@
 """
-This module has the phases of a deploy that apply the files of ``objects``.
+This module has the phases of a deploy that apply the files of ``objects``, and what the status says of these files.
 
 They are applied after the nodes are installed, because an operator or a webhook needs a node, and before the nodes are judged,
-because a file may be their pod network. No other command applies them, and a failure is kept for the end of the run.
+because a file may be their pod network. Their other workloads are awaited last, because those may need the network and DNS. No
+other command applies them, and a failure is kept for the end of the run.
 """
 
-import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
@@ -13,45 +13,54 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.actions import registration
 from k8s_core.master.controllers import phases as controllers
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.engine.step import LateFailure, Report, Run, Step, phase, refusal, warning
+from k8s_core.master.engine.step import LateFailure, Report, Run, Step, Stopped, phase, refusal, warning
 from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import override, some
 from k8s_core.master.roll import polling
-from k8s_core.model.config.grammar.object_values import TIMEOUT_S
+from k8s_core.model.config.grammar import object_values
+from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.controllers import causes
+from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.controllers.status import Diagnosis
 from k8s_core.model.nodes import node_reports
 from k8s_core.model.nodes.inventory import Node, NodeKind
 from k8s_core.model.objects import outcome
-from k8s_core.model.objects.outcome import FileReport, FileReports
+from k8s_core.model.objects.outcome import FileReport, FileReports, Order, Reply
 from k8s_core.model.runs.request import command
-from k8s_core.model.runs.result import SEE_WARNING, Outcome, Result
-from k8s_core.system import waiting
+from k8s_core.model.runs.result import Outcome, Result
+from k8s_core.system import manifest_jobs
 
 CHECK, APPLY, NETWORK = "Check the files of manifests", "Apply the files of manifests", "Wait for the pod network"
-JOB_S = 20  # how long one job waits for objects. A request to stop is noticed between two jobs
-SAY_S = 60
+AWAIT = "Wait for the workloads of the files of manifests"
+
+
+def are_read(run: Run) -> bool:
+    """Tell whether this run reads the files, or lists what is left of them. A dry run cannot ask controllers without our code."""
+    has_files = run.config["manifests"] or _had_files(run)
+    return bool(has_files) and "manifests" not in run.config["rollout"]["ignore"] and not run.cluster.unsynced
+
+
+def _had_files(run: Run) -> bool:
+    entries = value_at(run.basis.deployed.pillar, PILLAR, "objects") if run.basis.deployed else None
+    return any(isinstance(own, str) or (own and object_values.is_file(own)) for own in (entries or {}).values())
 
 
 def are_applied(run: Run) -> bool:
-    """Tell whether this run applies files. A dry run cannot ask controllers that lack the formula's code."""
-    return bool(run.config["manifests"]) and "manifests" not in run.config["rollout"]["ignore"] and not run.cluster.unsynced
+    return run.has(FileReports)
 
 
-@phase(CHECK, when=are_applied)
+@phase(CHECK, when=are_read)
 def check(run: Run) -> Iterator[Step]:
     """Refuse a broken file before anything is touched, unless the deploy is also a repair."""
     plan, reports = controllers.plan_of(run), run.keep(FileReports())
     if plan.installed and not (plan.serving and planning.is_healthy(run.cluster)):
         return
-    try:
-        reports.by_name = _ask(run, "compare" if plan.installed else "read")
-        reports.is_compared = plan.installed
-    except FormulaError as exc:
-        if not plan.installed:  # otherwise the rollout may be what mends the API
-            raise
-        yield warning(CHECK, f"The files of `objects` could not be checked beforehand: {exc}")
-    faults = [report["fault"] for report in reports.by_name.values() if report["fault"]]
-    if faults:
+    yield CheckFiles(CHECK, ("compare" if run.test else "check") if plan.installed else "read")
+    if reports.failures:  # the rollout may be what mends the API
+        yield warning(CHECK, f"The files of `objects` could not be checked beforehand: {reports.failures.pop()}")
+    if faults := [report["fault"] for report in reports.by_name.values() if report["fault"]]:
         yield refusal(CHECK, "\n".join([*faults, f"Nothing was changed. {override(run, 'manifests')}"]))
 
 
@@ -67,19 +76,27 @@ def apply(run: Run) -> Iterator[Step]:
         yield from (ShowFile(APPLY, name, report) for name, report in reports.by_name.items() if report["is_due"])
     elif not reports.is_compared or any(report["is_due"] for report in reports.by_name.values()):
         yield ApplyFiles()
+    if texts := [text for report in reports.by_name.values() for text in report["notes"]]:
+        yield warning(APPLY, *texts)
     if not run.test:
         yield from _await_network(run, reports)
 
 
+@phase(AWAIT, when=are_applied)
+def await_files(run: Run) -> Iterator[Step]:
+    """Wait until the files are done, and apply what had to wait for their pods."""
+    reports = run.kept(FileReports)
+    if not reports.failures and any(map(outcome.is_pending, reports.by_name.values())):
+        yield ApplyFiles(AWAIT, is_first=False)
+
+
 def _await_network(run: Run, reports: FileReports) -> Iterator[Step]:
     """Wait for a file's pod network. A few nodes that have lacked it before hold up no deploy that leaves the file alone."""
-    members = _without_network(run)
+    members, timeouts = _without_network(run), manifest_jobs.timeouts(run.config["manifests"])
     for name, report in reports.by_name.items():
-        timeout_s = 0 if outcome.errors(report) else run.config["manifests"][name].get("timeout_s", TIMEOUT_S)
         is_new = outcome.headline(name, report, False) or not any(node.is_ready for node in run.nodes)
-        if report["rolling"] and timeout_s and any(node.is_ready for node in run.nodes):
-            yield AwaitDaemons(f"Wait for the new pods of {some(report['rolling'])}", report["rolling"], timeout_s)
         if report["is_network"] and is_new and _without_network(run):
+            timeout_s = 0 if report["refused"] or name in reports.overdue else timeouts[name]
             yield AwaitNetwork(NETWORK, members, timeout_s)
             if timeout_s and not any(node.is_ready for node in run.nodes):
                 text = f"The pod network of objects:{name} has made no node Ready within {timeout_s:g} s."
@@ -90,14 +107,22 @@ def _await_network(run: Run, reports: FileReports) -> Iterator[Step]:
         yield warning(NETWORK, text, pending=f"leaves {names} without a pod network")
 
 
-def _ask(run: Run, task: outcome.Task, wait_s: float = 0) -> dict[str, FileReport]:
-    return jobs.ask(run, remote.api.manifests(task, run.config["rollout"]["ignore"], run.basis.manifests, wait_s))
+def _series(run: Run) -> manifest_jobs.Series:
+    def ask(order: Order) -> Reply:
+        return jobs.ask(run, remote.api.manifests(order, run.config["rollout"]["ignore"], run.basis.manifests))
+
+    return manifest_jobs.Series(ask, run.stop_requested, run.say)
 
 
 def _failure(run: Run) -> Iterator[Step]:
-    if errors := run.kept(FileReports).errors:
-        advice = f"That holds up nothing else. Fix it, and run the next command.\n  Next: {command(run.request, 'deploy')}"
-        yield LateFailure(APPLY, Result("\n".join([*errors, advice]), Outcome.FAILED), about=ApplyFiles.part)
+    reports = run.kept(FileReports)
+    for name, report in reports.by_name.items():
+        if run.stop_requested() and name not in reports.overdue:  # a wait that was cut short has not failed
+            report["waiting"], report["unproven"], report["left"] = [], [], 0
+    if reports.errors:
+        advice = "That holds up nothing else. Fix it, or put the former file back. Then run the next command."
+        lines = [*reports.errors, advice, f"  Next: {command(run.request, 'deploy')}"]
+        yield LateFailure(APPLY, Result("\n".join(lines), Outcome.FAILED), about=ApplyFiles.part)
 
 
 def _without_network(run: Run) -> list[Node]:
@@ -131,35 +156,46 @@ class ShowFile(Step):
 
 
 @dataclass(frozen=True)
+class CheckFiles(Step):
+    """Reads the files, and compares them with the cluster if there is one."""
+
+    task: outcome.Task
+    part, listed = "objects", False
+
+    def execute(self, run: Run) -> Result:
+        reports, series = run.kept(FileReports), _series(run)
+        try:
+            series.run(self.task, {})
+        except FormulaError as exc:
+            if self.task == "read":
+                raise
+            reports.failures.append(str(exc))
+            return Result()
+        if series.is_stopped:
+            raise Stopped
+        reports.by_name, reports.is_compared = series.reports, self.task != "read"
+        return Result()
+
+
+@dataclass(frozen=True)
 class ApplyFiles(Step):
-    """Applies the files through any controller, and waits for the objects that the cluster cannot accept yet. It never fails."""
+    """Applies the files through any controller. At first it waits only for a pod network, later for all. It never fails."""
 
     title: str = APPLY
+    is_first: bool = True
     part, changes_machines = "objects", True
 
     def execute(self, run: Run) -> Result:
-        reports, entries = run.kept(FileReports), run.config["manifests"]
-        deadlines = {name: run.deadline(entry.get("timeout_s", TIMEOUT_S)) for name, entry in entries.items()}
-        reports.by_name, wait_s, is_due = {name: outcome.blank() for name in entries}, 0.0, waiting.every(SAY_S)
-        for attempt in waiting.repeatedly(1):
-            try:
-                for name, report in _ask(run, "apply", wait_s).items():
-                    reports.by_name[name] = outcome.continued(reports.by_name.get(name, outcome.blank()), report)
-            except FormulaError as exc:
-                reports.failures.append(str(exc))
-                break
-            awaited = [name for name in entries if reports.by_name[name]["waiting"] and not deadlines[name].is_over()]
-            if not awaited:
-                break
-            wait_s = min(JOB_S, *(deadlines[name].left_s for name in awaited))
-            if not attempt or is_due():
-                run.say(f"Waiting for {reports.by_name[awaited[0]]['waiting'][0]}")
-        result = _result(run, reports.by_name)
-        if not (run.stop_requested() and any(report["waiting"] for report in reports.by_name.values())):
-            return result
-        for report in reports.by_name.values():  # a wait that was cut short has not failed
-            report["waiting"] = []
-        return replace(result, outcome=Outcome.STOPPED)
+        reports, series = run.kept(FileReports), _series(run)
+        timeouts = manifest_jobs.timeouts(run.config["manifests"]) | dict.fromkeys(reports.overdue, 0.0)
+        try:
+            series.run("apply", timeouts, lambda report: report["lacks_network"] or not self.is_first, not self.is_first)
+        except FormulaError as exc:
+            reports.failures.append(str(exc))
+        reports.by_name = series.reports
+        reports.overdue |= series.overdue
+        result = _result(run, series.reports)
+        return replace(result, outcome=Outcome.STOPPED) if series.is_stopped else result
 
 
 @dataclass(frozen=True)
@@ -181,28 +217,18 @@ class AwaitNetwork(Step):
         return Result(f"{sum(node.is_ready for node in self.members)} of {len(self.members)} nodes have become Ready.")
 
 
-@dataclass(frozen=True)
-class AwaitDaemons(Step):
-    """Waits while the pods of a pod network are replaced, so that no later step is blamed for what that does."""
+def findings(run: Run, reports: Mapping[str, Diagnosis], is_explained: bool) -> Iterator[Finding]:
+    """Yield a finding for each unproven file. ``is_explained`` says that the status has a problem which may hide the records."""
+    files = next((report["files"] for report in reports.values() if "files" in report), None)
+    if not files and run.config["manifests"] and not is_explained:
+        yield causes.unknown("the files of manifests")
+    for name, shortfalls in files["unproven"].items() if files else ():
+        advice = (
+            f"{shortfalls} Fix that or the file, or put the former file back." if shortfalls else "No deploy has finished it."
+        )
+        yield Finding(Cause.FILE_UNPROVEN, f"The file objects:{name} is unproven. {advice}")
 
-    before: dict[str, int]  # the unavailable pods of each DaemonSet
-    timeout_s: float  # without progress
-    part, changes_machines = "objects", True
 
-    def execute(self, run: Run) -> Result:
-        deadline, fewest = run.deadline(self.timeout_s), math.inf
-        for _ in deadline.attempts(polling.POLL_S):
-            states = jobs.ask(run, remote.api.daemon_sets([*self.before]))
-            worse = [name for name, state in states.items() if state["unavailable"] > self.before[name]]
-            if not (outdated := sum(state["outdated"] for state in states.values())) and not worse:
-                return Result("They are available.")
-            if outdated < fewest:
-                fewest = outdated
-                deadline.restart()
-        run.stop_if_requested()
-        if worse:
-            text = f"New pods of {some(worse)} are not available after {self.timeout_s:g} s, so their nodes may have no network."
-            run.kept(FileReports).failures.append(f"{text} Deploy the former file to undo that.")
-            return Result("They are not available.")
-        text = f"{some(self.before)}: {outdated} pods are not updated, as others were not available before."
-        return Result(SEE_WARNING, warnings=[f"{text}\n  Next: {command(run.request, 'status')}"])
+def notes(reports: Mapping[str, Diagnosis]) -> list[str]:
+    """Return the status' notes on the objects that files no longer have."""
+    return next((report["files"]["notes"] for report in reports.values() if "files" in report), [])

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError, origin, suppress
+from k8s_core.master.addons import manifests
 from k8s_core.master.adoption import leftovers
 from k8s_core.master.adoption.steps import is_finished
 from k8s_core.master.backup import catalog, identity, offsite
@@ -169,6 +170,7 @@ class ShowStatus(Step):
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
         elif kubelets and not (problems or of_nodes):
             findings += _unchecked(run, reports)
+        findings += [] if is_running else manifests.findings(run, reports, is_explained=bool(problems))
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster, problems)
         if not is_running:  # an operation that a run is still working on is not a problem
             problems = with_operations(problems, unfinished, [minion for minion in notes if restore.is_held(notes[minion])], now)
@@ -187,6 +189,7 @@ class ShowStatus(Step):
         if dns and not manages_dns and not any(map(operation.blocks_rollouts, unfinished)):  # its advice is a deploy
             overview["notes"] += node_findings.missing_dns(run.nodes, dns)
         overview["notes"] += [*node_findings.notes(run.nodes), *pod_network.notes(run, restricted or [])]
+        overview["notes"] += manifests.notes(reports)
         if unjudged:
             overview["notes"].append(
                 f"{some(unjudged)}: the traffic of pods is not checked, as network policies may restrict it."

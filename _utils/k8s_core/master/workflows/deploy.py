@@ -80,6 +80,7 @@ DEPLOY = (
         nodes.forget_obsolete,
     ),
     dns.update,
+    manifests.await_files,  # after CoreDNS, which their pods may need
     When(nodes.exist).then(nodes.await_workloads),  # after the add-ons, which may be their cure
     recording.report,
     nodes.check_after_member_change,

@@ -83,6 +83,7 @@ class Cause(str, enum.Enum):
     NODE_CORDONED = "NodeLeftCordoned"
     NODE_SET_ASIDE = "NodeSetAside"
     WORKLOAD_SHORT = "WorkloadNotRecovered"
+    FILE_UNPROVEN = "ManifestsUnproven"
     FLANNEL = "FlannelDown"
     NO_POD_NETWORK = "PodNetworkMissing"
     DNS = "ClusterDNSDown"
@@ -146,6 +147,7 @@ DECRYPTION = "docs/runbook-api.md#decryption-or-decoding-fails"
 CONVERSION = "docs/runbook-api.md#a-conversion-webhook-fails"
 AGGREGATED = "docs/runbook-api.md#an-aggregated-api-is-unavailable"
 WEBHOOK = "docs/runbook-api.md#a-webhook-blocks-writes"
+UNPROVEN = "docs/runbook-api.md#a-file-of-manifests-is-unproven"
 RBAC = "docs/runbook-api.md#rbac-defaults-are-missing"
 DOWN = "docs/runbook-controllers.md#a-component-is-down"
 HOST = "docs/runbook-controllers.md#a-component-would-not-survive-a-restart"
@@ -305,6 +307,7 @@ TABLE = {
     Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", DEPLOY, NODE),
     Cause.NODE_SET_ASIDE: Advice("", DEPLOY, SET_ASIDE),
     Cause.WORKLOAD_SHORT: Advice("", "kubectl get pods -o wide -n {subject}", NOT_RECOVERED),
+    Cause.FILE_UNPROVEN: Advice("", DEPLOY, UNPROVEN),
     Cause.NO_POD_NETWORK: Advice(
         "The node has no pod network. Install one (docs/workers.md), or check its pod there.",
         "kubectl get daemonsets --all-namespaces",

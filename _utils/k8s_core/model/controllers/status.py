@@ -109,6 +109,13 @@ class EtcdStatus(TypedDict):
     quota: int  # in bytes; 0 for no quota
 
 
+class FileStatus(TypedDict):
+    """Holds what the records say of the files of manifests."""
+
+    unproven: dict[str, str]  # the files that are not done, each with the sentences about its unavailable workloads
+    notes: list[str]  # about the objects that files no longer have
+
+
 class Diagnosis(TypedDict, total=False):
     """Holds a controller's part of the status. With an invalid pillar, it has only ``findings`` and ``version``."""
 
@@ -124,6 +131,7 @@ class Diagnosis(TypedDict, total=False):
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
     dns: Dns  # missing if the API server did not respond
     restricted: list[str]  # the namespaces with network policies; missing if the API server did not respond
+    files: FileStatus  # missing if the API server did not respond
     drift: dict[str, str]  # by component, what differs from the deployed configuration
     edits: Edits
     edited: list[str]  # the paths of the files that were edited on the machine

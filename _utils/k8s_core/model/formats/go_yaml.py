@@ -16,6 +16,7 @@ from typing import Any
 import yaml
 
 from k8s_core.errors import FormulaError
+from k8s_core.model.util.units import MIB
 
 BOOLEANS = ("y", "Y", "n", "N")
 INTEGER = re.compile(r"[-+]?0([xX][0-9a-fA-F]+|[oO][0-7]+|[bB][01]+)")
@@ -36,7 +37,11 @@ WORDS: dict[str, bool | float | None] = {
 }
 STRAY = "has a tab in its indentation, or a value that begins with @, % or ` and is not quoted"
 TAG = "tag:yaml.org,2002:"
-MAX_DEPTH, MAX_ALIASED = 200, 1_000_000  # the second counts values, because a few aliases of aliases can stand for billions
+NO_BREAK = "has a no-break space (U+00A0), where YAML needs a plain one"
+TOO_DEEP, NO_NUMBER = "is nested too deeply", "has a number that JSON cannot hold"
+MAX_DEPTH = 200
+MAX_ALIASED = 16 * MIB  # characters in all documents, because a few aliases of aliases can stand for billions
+UNPRINTABLE = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")  # YAML refuses these, or takes them for line breaks
 
 
 def dump(document: object, sort_keys: bool = True, compact: bool = False) -> str:
@@ -46,60 +51,78 @@ def dump(document: object, sort_keys: bool = True, compact: bool = False) -> str
 
 def flow(document: object) -> str:
     """Serialize as JSON, which is far quicker, but with YAML's escapes: Go refuses JSON's surrogate pairs for an emoji."""
-    return re.sub(r"[^ -~]", lambda match: f"\\U{ord(match[0]):08x}", json.dumps(document, ensure_ascii=False))
+    text = json.dumps(document, ensure_ascii=False, separators=(",", ": "))
+    return UNPRINTABLE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
-def load_all(content: str | bytes) -> Iterator[tuple[int, Any]]:
+def load_all(text: str, number: int = 1) -> Iterator[tuple[int, Any]]:
     """
-    Yield the first line and the value of each document, in the types of JSON.
+    Yield the first line and the value of each document, in the types of JSON. ``number`` is that of the first document.
 
     Raises FormulaError, which names document and line but quotes nothing: the text may have secrets.
     """
-    data = content.encode(errors="surrogateescape") if isinstance(content, str) else content
-    # Files that were joined may each have begun with a byte order mark.
-    events = yaml.parse(data.replace(b"\n\xef\xbb\xbf", b"\n"), getattr(yaml, "CBaseLoader", yaml.BaseLoader))
-    number = 1
+    data = text.encode(errors="surrogatepass")
+    events = yaml.parse(data, getattr(yaml, "CBaseLoader", yaml.BaseLoader))
+    reader = _Reader(events)
     try:
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
                 first = next(events)
-                value = _DocumentReader(events).value(first, 0)
+                value = reader.document(first)
                 next(events)  # the document's end, which an error may precede
                 yield getattr(first.start_mark, "line", 0) + 1, value
                 number += value is not None
     except yaml.MarkedYAMLError as exc:
         line = getattr(exc.problem_mark, "line", 0) + 1
         problem = STRAY if "cannot start any token" in str(exc.problem) else re.sub(r", but .*", "", str(exc.problem))
-        raise FormulaError(f"document {number}, line {line}: {problem}") from None
+        raise Unreadable(number, line, problem) from None
     except yaml.reader.ReaderError as exc:
-        line = data.count(b"\n", 0, exc.position) + 1
-        raise FormulaError(f"line {line}: has a control character, or is not text in UTF-8") from None
+        raise Unreadable(number, data.count(b"\n", 0, exc.position) + 1, "has a control character") from None
 
 
-class _DocumentReader:
-    """Builds one document from the parser's events. PyYAML's own rules differ from Go's for ``=``, ``y``, dates and numbers."""
+class Unreadable(FormulaError):
+    """A document is not valid YAML or JSON."""
+
+    def __init__(self, number: int, line: int, problem: str) -> None:
+        super().__init__(f"document {number}, line {line}: {problem}")
+        self.number, self.line = number, line
+
+
+class _Reader:
+    """Builds documents from the parser's events. PyYAML's own rules differ from Go's for ``=``, ``y``, dates and numbers."""
 
     def __init__(self, events: Iterator[Any]) -> None:
-        self._events, self._anchors, self._count, self._aliased = events, dict[str, tuple[Any, int]](), 0, 0
+        self._events, self._anchors = events, dict[str, tuple[Any, int]]()
+        self._size, self._aliased = 0, 0  # about as many characters as the values have in JSON
+
+    def document(self, first: Any) -> Any:
+        self._anchors = {}
+        return self.value(first, 0)
 
     def value(self, event: Any, depth: int) -> Any:
-        if depth > MAX_DEPTH or self._aliased > MAX_ALIASED:
-            raise _fault(event, "is nested too deeply, or its aliases stand for too much")
+        if depth > MAX_DEPTH:
+            raise _fault(event, TOO_DEEP)
         if isinstance(event, yaml.AliasEvent):
-            if event.anchor not in self._anchors:
-                raise _fault(event, "has an alias without an anchor. Quote a value that begins with *")
-            result, size = self._anchors[event.anchor]
-            self._count, self._aliased = self._count + size, self._aliased + size
-            return result
-        before, self._count = self._count, self._count + 1
+            return self._alias(event)
+        before, self._size = self._size, self._size + len('"": ')
         if isinstance(event, yaml.ScalarEvent):
             result = _scalar(event)
+            self._size += len(event.value)
         elif isinstance(event, yaml.SequenceStartEvent):
             result = [self.value(item, depth + 1) for item in self._until(yaml.SequenceEndEvent)]
         else:
             result = self._mapping(depth + 1)
         if event.anchor:
-            self._anchors[event.anchor] = result, self._count - before
+            self._anchors[event.anchor] = result, self._size - before
+        return result
+
+    def _alias(self, event: Any) -> Any:
+        if event.anchor not in self._anchors:
+            raise _fault(event, "has an alias without an anchor. Quote a value that begins with *")
+        result, size = self._anchors[event.anchor]
+        self._size, self._aliased = self._size + size, self._aliased + size
+        if self._aliased > MAX_ALIASED:
+            raise _fault(event, f"the file's aliases stand for more than {MAX_ALIASED // MIB} MiB")
         return result
 
     def _until(self, end: type) -> Iterator[Any]:
@@ -111,6 +134,8 @@ class _DocumentReader:
         result, written = dict[str, Any](), set[str]()
         for event in self._until(yaml.MappingEndEvent):
             key, value = self.value(event, depth), self.value(next(self._events), depth)
+            if isinstance(key, str) and key.startswith("\xa0") and not getattr(event, "style", None):
+                raise _fault(event, NO_BREAK)
             if key is None or isinstance(key, (dict, list)):
                 raise _fault(event, "has a key that is no text. If {{ }} is left of a template, render the file first")
             if key == "<<" and not getattr(event, "style", None):
@@ -136,7 +161,7 @@ def _scalar(event: Any) -> Any:
     if event.tag not in (f"{TAG}bool", f"{TAG}int", f"{TAG}float", f"{TAG}null") and (event.tag or event.style):
         return text
     if WORDS.get(text) == math.inf or text == ".NaN":
-        raise _fault(event, "has a number that JSON cannot hold. Quote it")
+        raise _fault(event, f"{NO_NUMBER}. Quote it")
     if text in WORDS:
         return WORDS[text]
     return _number(text.replace("_", "")) if text[0] in "+-.0123456789" and _is_number(text) else text
@@ -152,8 +177,13 @@ def _number(digits: str) -> int | float:
         whole = int(digits, 8 if re.fullmatch(r"[-+]?0[0-7]+", digits) else 10)
         if -(2**63) <= whole < 2**64:
             return whole
+    return fraction(digits)
+
+
+def fraction(digits: str) -> int | float:
+    """Return a number with a point or an exponent as Go passes it on, which writes 1.0 as 1."""
     number = float(digits)
-    return int(number) if number.is_integer() and abs(number) < 2**53 else number  # Go writes 1.0 as 1
+    return int(number) if number.is_integer() and abs(number) < 2**53 else number
 
 
 def _fault(event: Any, problem: str) -> yaml.MarkedYAMLError:

@@ -11,7 +11,9 @@ from k8s_core.model.config import masking
 from k8s_core.model.objects.documents import GENERATED
 from k8s_core.model.util import messages
 
-Task = Literal["read", "compare", "apply"]  # the first needs no API server
+# ``read`` needs no API server. ``check`` leaves a file at its first difference, and ``compare`` finds all of them.
+Task = Literal["read", "check", "compare", "apply"]
+Failure = Literal["refused", "waiting", "unproven"]
 MAX_OBJECTS, MAX_FIELDS, MAX_ERRORS, MAX_CHARS = 40, 12, 5, 100
 # The fields that the API server writes by itself, and kubectl's copy of the whole object.
 NOISE = (
@@ -32,50 +34,100 @@ class FileReport(TypedDict):
     changed: dict[str, list[str]]  # the differences by object
     refused: list[str]  # a sentence for each object that will not be accepted as it is
     waiting: list[str]  # and for each that may be accepted later
-    warnings: list[str]
+    unproven: list[str]  # and for each workload or webhook that does not work yet
+    left: int  # how many objects are in these three lists, which are cut off
+    missing: int  # how many pods the workloads lack. A wait goes on while this number or ``left`` falls
+    warnings: list[str]  # about what has changed
+    notes: list[str]  # about the file, whether or not anything has changed
     is_network: bool  # the file has a pod network
-    rolling: dict[str, int]  # its DaemonSets that have changed, as NAMESPACE/NAME, each with its unavailable pods before that
+    lacks_network: bool  # which is not applied or not available yet
+    was_unproven: bool  # in a preview: an earlier deploy has not finished the file
 
 
-class DaemonProgress(TypedDict):
-    """Counts the pods of a DaemonSet."""
+class Bookmark(TypedDict):
+    """Holds where a job has left a pass over all objects, and what the rest of the pass has to know."""
 
-    outdated: int
-    unavailable: int
+    position: list[int]  # of the next object; see ``documents.position``
+    refused_files: list[str]
+    unfinished_files: list[str]
+    refused_groups: list[str]  # whose CRDs were refused
+    new_groups: list[str]  # whose CRDs have just changed, and may not be in force yet
+    guarded_groups: list[str]  # whose webhooks are held back
+
+
+class Order(TypedDict):
+    """Holds what one job is to do."""
+
+    task: Task
+    bookmark: Bookmark | None  # None begins a pass
+    is_retry: bool  # leave alone what an earlier pass has applied, or a controller that edits an object would never let it settle
+
+
+class Reply(TypedDict):
+    """Holds what one job has done."""
+
+    reports: dict[str, FileReport]  # also of a file that the pillar no longer has, if objects are left of it
+    bookmark: Bookmark | None  # None if the pass is complete
+    done: int
+    total: int
+    has_nodes: bool  # without any, no workload can become available
 
 
 def blank() -> FileReport:
     return FileReport(
-        fault="", is_due=False, created=[], changed={}, refused=[], waiting=[], warnings=[], is_network=False, rolling={}
-    )
+        fault="", is_due=False, created=[], changed={}, refused=[], waiting=[], unproven=[], left=0, missing=0,
+        warnings=[], notes=[], is_network=False, lacks_network=False, was_unproven=False,
+    )  # fmt: skip
 
 
-def progress(daemon_set: Mapping[str, Any]) -> DaemonProgress:
-    """Return how far the update of a DaemonSet has come. With ``OnDelete``, nothing is going to happen."""
-    status = daemon_set.get("status", {})
-    desired, is_seen = (
-        status.get("desiredNumberScheduled", 0),
-        status.get("observedGeneration") == daemon_set["metadata"]["generation"],
-    )
-    outdated = desired - status.get("updatedNumberScheduled", 0) if is_seen else desired
-    is_manual = daemon_set["spec"]["updateStrategy"]["type"] == "OnDelete"
-    return {"outdated": 0 if is_manual else outdated, "unavailable": status.get("numberUnavailable", 0)}
+def first_bookmark() -> Bookmark:
+    return Bookmark(position=[], refused_files=[], unfinished_files=[], refused_groups=[], new_groups=[], guarded_groups=[])
 
 
-def continued(earlier: FileReport, later: FileReport) -> FileReport:
-    """Return the report of two attempts."""
-    return {
-        **later,
-        "created": [*dict.fromkeys([*earlier["created"], *later["created"]])],
-        "changed": earlier["changed"] | later["changed"],
-        "warnings": [*dict.fromkeys([*earlier["warnings"], *later["warnings"]])],
-        "rolling": later["rolling"] | earlier["rolling"],
-    }
+def add_failure(report: FileReport, key: Failure, sentence: str) -> None:
+    """Count an object that is not done. Only the first sentences are kept, as a file may have thousands."""
+    report["left"] += 1
+    report["is_due"] = True
+    if len(report[key]) < MAX_ERRORS:
+        report[key].append(sentence)
 
 
-def record_name(entry: str) -> str:
-    """Return the name of the ConfigMap in kube-system that says what was applied of a file."""
-    return f"kubernetes-controller.objects.{entry}"
+def continued(earlier: FileReport, later: FileReport, is_same_pass: bool) -> FileReport:
+    """Return the report of two jobs. A new pass finds out anew what is left."""
+    report = later.copy()
+    report["created"] = [*dict.fromkeys([*earlier["created"], *later["created"]])]
+    report["changed"] = earlier["changed"] | later["changed"]
+    report["warnings"] = [*dict.fromkeys([*earlier["warnings"], *later["warnings"]])]
+    report["notes"] = [*dict.fromkeys([*earlier["notes"], *later["notes"]])]
+    if is_same_pass:
+        for key in ("refused", "waiting", "unproven"):
+            report[key] = [*dict.fromkeys([*earlier[key], *later[key]])]
+        report["left"] += earlier["left"]
+        report["is_due"] |= earlier["is_due"]
+        report["lacks_network"] |= earlier["lacks_network"]
+    return report
+
+
+def is_pending(report: FileReport) -> bool:
+    """Tell whether waiting may bring a file further."""
+    return bool(report["waiting"] or report["unproven"])
+
+
+def defer(name: str, report: FileReport) -> None:
+    """Turn what is unproven into a warning. This is for a cluster without nodes, in which no pod can start."""
+    if report["unproven"]:
+        text = (
+            f"objects:{name} is unproven, and its webhooks are held back, as the cluster has no nodes. Deploy again when it has."
+        )
+        report["warnings"] = [*dict.fromkeys([*report["warnings"], text])]
+        report["unproven"], report["left"] = [], len(report["refused"]) + len(report["waiting"])
+
+
+def errors(report: FileReport) -> list[str]:
+    """Return the lines that say why a file is not done."""
+    lines = [*filter(None, [report["fault"]]), *report["refused"], *report["unproven"], *report["waiting"]]
+    more = max(len(lines), report["left"]) - MAX_ERRORS
+    return [*lines[:MAX_ERRORS], f"And {more} more of its objects."] if more > 0 else lines
 
 
 @dataclass
@@ -84,6 +136,7 @@ class FileReports:
 
     by_name: dict[str, FileReport] = field(default_factory=dict)
     is_compared: bool = False  # with the cluster
+    overdue: set[str] = field(default_factory=set)  # the files that were awaited in vain
     failures: list[str] = field(default_factory=list)  # those that are in no report
 
     @property
@@ -91,16 +144,12 @@ class FileReports:
         return [*(line for report in self.by_name.values() for line in errors(report)), *self.failures]
 
 
-def errors(report: FileReport) -> list[str]:
-    """Return the lines that say why a file is not applied completely."""
-    lines = [*filter(None, [report["fault"]]), *report["refused"], *report["waiting"]]
-    return [*lines[:MAX_ERRORS], f"And {len(lines) - MAX_ERRORS} more of its objects."] if len(lines) > MAX_ERRORS else lines
-
-
 def headline(name: str, report: FileReport, is_preview: bool) -> str:
     """Return how many objects of a file were created and changed; "" for none."""
     counts = {"created": len(report["created"]), "changed": len(report["changed"])}
     parts = [f"{count} {'would be ' if is_preview else ''}{verb}" for verb, count in counts.items() if count]
+    if report["was_unproven"]:
+        parts.append("unproven since an earlier deploy, so its workloads would be awaited")
     return f"Objects of {name}: {', '.join(parts)}." if parts else ""
 
 

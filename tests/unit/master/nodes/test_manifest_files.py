@@ -90,7 +90,8 @@ def test_failure_of_a_file_is_reported_beside_that_of_a_node(cluster):
 
 def test_deploy_waits_for_an_operator_and_a_stop_ends_the_wait(cluster):
     cluster.add_on.trouble, cluster.add_on.mended_at = "waiting", cluster.now() + 60
-    assert cluster.run("deploy", Interruption("stop", "ApplyFiles")).outcome is Outcome.STOPPED and not cluster.add_on.applied
+    trace = cluster.run("deploy", Interruption("stop", "ApplyFiles"))
+    assert trace.outcome is Outcome.STOPPED and trace.errors == [] and not cluster.add_on.applied
     trace = cluster.run("deploy")
     assert trace.errors == [] and cluster.add_on.applied and "Waiting for add-on.yaml" in " ".join(trace.said)
 
@@ -128,12 +129,41 @@ def test_one_node_without_a_network_delays_and_fails_no_later_deploy(cluster, mo
     assert trace.errors == [] and not trace.runs[0].has_reached_machines and "w2: NotReady" in trace.text
 
 
-@pytest.mark.parametrize(
-    ("outdated", "unavailable", "words", "fails"),
-    [(0, 0, "", False), (1, 1, "not available after", True), (1, 0, "not updated", False)],
-)
-def test_update_of_a_pod_network_fails_if_its_new_pods_do(cluster, outdated, unavailable, words, fails):
-    vars(cluster.add_on).update(is_network=True, applied=1, declared=2)
-    cluster.responses["k8s_api.daemon_sets"] = {"kube-system/agent": {"outdated": outdated, "unavailable": unavailable}}
+@pytest.mark.parametrize("is_network", [False, True])
+@pytest.mark.parametrize("interruption", [None, Interruption("kill", "ApplyFiles")])
+def test_unavailable_workload_fails_each_deploy_and_the_status_until_it_is_mended(cluster, is_network, interruption):
+    vars(cluster.add_on).update(is_network=is_network, trouble="unproven")
+    cluster.run("deploy", interruption)
+    began = cluster.now()
+    ((message, _),) = cluster.run("deploy").errors
+    assert "0 of 2 pods available" in message and ENTRY["timeout_s"] <= cluster.now() - began < 2 * ENTRY["timeout_s"]
+    planned = [result.message for result in cluster.run("deploy", test=True).results if result.outcome is Outcome.PLANNED]
+    assert "would be awaited" in planned[0]
+    (problem,) = cluster.run("status").results[-1].fields["problems"]
+    assert (problem["cause"], problem["next"]) == ("ManifestsUnproven", "salt-run k8s_rollout.deploy")
+    cluster.add_on.trouble = ""
+    assert cluster.run("deploy").errors == [] and cluster.run("status").results[-1].fields["problems"] == []
+
+
+@pytest.mark.parametrize("is_network", [False, True])
+def test_only_a_pod_network_is_awaited_before_dns(cluster, is_network):
+    vars(cluster.add_on).update(is_network=is_network, trouble="unproven", mended_at=cluster.now() + 60)
     trace = cluster.run("deploy")
-    assert "k8s_api.daemon_sets" in cluster.jobs and words in trace.text and bool(trace.errors) is fails
+    assert trace.errors == [] and (manifests.AWAIT in [step.title for step in trace.steps]) is not is_network
+
+
+@pytest.mark.parametrize(("step", "is_plan"), [("CheckFiles", True), ("ApplyFiles", False)])
+def test_large_file_shows_progress_and_stops_after_the_present_job(cluster, step, is_plan):
+    cluster.add_on.jobs = 5
+    trace = cluster.run("deploy", Interruption("stop", step), test=is_plan)
+    assert trace.outcome is Outcome.STOPPED and not cluster.add_on.applied and trace.said[-1].endswith(" 1 of 5 objects.")
+    assert cluster.run("deploy").errors == [] and cluster.add_on.applied
+
+
+@pytest.mark.parametrize("entry", [ENTRY, None])
+def test_dropped_objects_are_listed_by_plan_deploy_and_status_also_without_their_entry(cluster, entry):
+    assert cluster.run("deploy").errors == []
+    cluster.add_on.dropped = "kubectl delete clusterrolebinding/shop"
+    cluster.declare(objects={"add-on": entry})
+    assert all(cluster.add_on.dropped in cluster.run("deploy", test=is_plan).text for is_plan in (True, False))
+    assert cluster.add_on.dropped in cluster.run("status").results[-1].summary

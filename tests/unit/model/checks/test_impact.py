@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from k8s_core.machine.probe import webhooks
+from k8s_core.machine.cluster import webhooks
 from k8s_core.master.report import rehearsal
 from k8s_core.master.report.record import Recorder
 from k8s_core.model.checks import impact, workloads

@@ -4,9 +4,10 @@ import json
 
 import pytest
 
+from k8s_core.errors import ConfigError
 from k8s_core.model.config.derive import coredns
 from k8s_core.model.nodes import dns_objects
-from k8s_core.model.objects import documents, outcome
+from k8s_core.model.objects import documents, outcome, pod_ranges, stream
 
 ENTRY = {"source": "salt://a.yaml"}
 
@@ -47,8 +48,17 @@ PLAIN = text(rest="data: {x: '{{ é }}'}") + text(name="b")
         json.dumps({"kind": "List", "items": bodies(PLAIN)}, indent="\t"),
         json.dumps({"apiVersion": "v1", "kind": "ConfigMapList", "items": [bodies(PLAIN)[0], {"metadata": {"name": "b"}}]}),
         "kind: List\nitems:\n---\n" + PLAIN,
+        PLAIN + hook("test", kind="Pod", name=None, generateName="test-") + hook("post-delete", name="../x", namespace=1),
+        "".join(json.dumps(body, indent=2) for body in bodies(PLAIN)),
+        "\n".join(map(json.dumps, bodies(PLAIN))).encode("utf-16"),
+        json.dumps(bodies(PLAIN)[0]) + "\n---\n" + text(name="b"),
+        "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {x: '{{ é }}'}}\n---#next\n" + text(name="b"),
+        json.dumps({"items": bodies(PLAIN)}),
     ],
-    ids=["Windows", "UTF-16", "joined", "empty", "twice", "hooks", "hook twice", "exported", "List", "typed list", "empty list"],
+    ids=[
+        *("Windows", "UTF-16", "joined", "empty", "twice", "hooks", "hook twice", "exported", "List", "typed list", "empty list"),
+        *("nameless hook", "jq", "JSON lines", "JSON and YAML", "flow style", "items"),
+    ],
 )
 def test_other_spellings_give_the_same_objects(content):
     assert bodies(content) == bodies(PLAIN) and bodies(PLAIN)[0]["data"] == {"x": "{{ é }}"}
@@ -66,6 +76,12 @@ def test_objects_of_all_files_come_in_the_order_of_their_needs():
     assert [manifest.kind for manifest in manifests] == [*kinds, "Installation"]
 
 
+@pytest.mark.parametrize("version", ["gateway.networking.k8s.io/v1", "snapshot.storage.k8s.io/v1", "serving.knative.dev/v1"])
+@pytest.mark.parametrize("kind", ["HTTPRoute", "Namespace", "Job"])
+def test_custom_resource_comes_last_whatever_its_group_and_kind(version, kind):
+    assert bodies(text(kind, version=version) + text("Deployment", version="apps/v1"))[-1]["apiVersion"] == version
+
+
 @pytest.mark.parametrize(
     ("content", "error"),
     [
@@ -73,15 +89,36 @@ def test_objects_of_all_files_come_in_the_order_of_their_needs():
         ({"kind": "s3cret"}, " is not a text"),
         ("# nothing\n---\n", " has no object to apply"),
         ("s3cret", ", document 1 (line 1): expected an object, found a single value."),
-        ("---\n---\n" + text() + "Pulled: s3cret\n", ", document 2 (line 8): has no apiVersion."),
+        ("---\n---\n" + text() + "other: s3cret\n", ", document 2 (line 8): has no apiVersion."),
+        ("Pulled: s3cret\nDigest: sha256:0\n---\n" + text(), ", document 1, line 1: is a message of helm's"),
+        (text(rest="Pulled: s3cret") + text(name="b"), ", document 1, line 4: is a message of helm's"),
+        ("WARNING: this is insecure. Location: s3cret\n---\n" + text(), "line 1: is a message of helm's"),
+        ("walk.go:74: found symbolic link in path: s3cret\n---\n" + text(), "line 1: is a message of helm's"),
+        ("apiVersion: v1\nkind: Secret\nmetadata:\n\xa0\xa0name: s3cret\n", "line 4: has a no-break space"),
+        (text(rest="data:\n \xa0a: s3cret"), "line 5: has a no-break space"),
+        (text().replace("kind: ", "kind:\xa0"), "line 2: has a no-break space"),
+        ("```yaml\n" + text() + "```", "line 1: is the fence of a code block"),
+        ("404: Not Found", "line 1: is a web server's page"),
+        (json.dumps(bodies(text())[0]) * 2 + '\n{"a": s3cret}', "document 3, line 2: is not valid JSON"),
+        ('{"a": NaN}', "line 1: has a number that JSON cannot hold"),
+        ('{"a": ' + "[" * 100_000, "is nested too deeply"),
+        (text(rest=f"a: &a {'x' * 200_000}\nb: [{'*a, ' * 10_000}]"), "aliases stand for more than 16 MiB"),
+        (
+            text(rest=f"data: {{a: {'x' * 2**20}, b: s3cret}}"),
+            "has data of 1,048,582 bytes, and Kubernetes takes at most 1,048,576",
+        ),
+        (text("Secret", rest=f"stringData: {{a: {'é' * 2**19}x}}"), "Secret a has data of 1,048,577 bytes"),
+        (text(annotations={"a": "x" * 2**18}), "has annotations of 262,145 bytes"),
+        (text("Widget", version="example.com/v1", rest=f"spec: {'x' * 2**21}"), "Widget a has a size of"),
         (text() + "a: b: s3cret", ", document 2, line 6: mapping values are not allowed"),
         (text(rest="a:\n\tb: s3cret"), "line 5: has a tab in its indentation, or a value that begins with @, % or `"),
         (text(rest="a: *s3cret"), ", document 1, line 4: has an alias without an anchor"),
         (text(rest="a: {{ .Values.s3cret }}"), "line 4: has a key that is no text. If {{ }} is left of a template"),
         (text(rest="a: .inf"), "line 4: has a number that JSON cannot hold"),
         (text(rest="a: " + "[" * 300), "is nested too deeply"),
-        (text(rest="a0: &a0 [a]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(60))), "stand for too much"),
-        (text(rest="a: s3cret é").encode("latin-1"), ", line 4: has a control character, or is not text in UTF-8."),
+        (text(rest="a0: &a0 [a]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(60))), "stand for more than"),
+        (text(rest="a: s3cret é").encode("latin-1"), ", line 4: is not text in UTF-8."),
+        (text(rest="a: s3cret\0"), "line 4: has a control character."),
         (PLAIN.replace("---\n", ""), ", document 1, line 6: has a second `kind`"),
         (text(name=None, generateName="a-"), "has no metadata.name. generateName"),
         (text(name=1), "metadata.name is not a text. Write it in quotes."),
@@ -133,13 +170,68 @@ def test_inline_object_cannot_depend_on_a_file():
     assert read(namespace, {"own": inside, "shop": bodies(namespace)[0]})[1] == {}
 
 
+def test_limits_of_a_file_are_stated(monkeypatch):
+    monkeypatch.setattr(documents, "MAX_OBJECTS", 2)
+    assert read(PLAIN)[1] == {} and "at most 2 objects" in read(PLAIN + text(name="c") + "not: [read")[1]["a"]
+    assert "at most 2 objects" in read(json.dumps({"items": bodies(PLAIN) * 2}))[1]["a"]
+    assert "above the limit of 32 MiB" in read(b"#" * (stream.MAX_BYTES + 1))[1]["a"]
+
+
+def test_object_in_the_pillar_has_the_same_limit(resolve):
+    with pytest.raises(ConfigError, match="objects:own: this object has annotations of"):
+        resolve({"objects": {"own": bodies(text())[0] | {"metadata": {"name": "a", "annotations": {"a": "x" * 2**18}}}}})
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "scope", "is_shared"),
+    [
+        ("cert-manager.io/v1", "ClusterIssuer", "", True),
+        ("cert-manager.io/v1", "Issuer", "", False),
+        ("postgresql.cnpg.io/v1", "Cluster", "", False),
+        ("flowcontrol.apiserver.k8s.io/v1", "FlowSchema", "", True),
+        ("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "", True),
+        ("example.com/v1", "Widget", "Cluster", True),
+        ("cluster.x-k8s.io/v1", "ClusterClass", "Namespaced", False),
+    ],
+)
+def test_files_in_two_namespaces_cannot_share_a_cluster_wide_object(version, kind, scope, is_shared):
+    contents = {name: text(kind, "site", version, f"spec: {name}") for name in ("one", "two")}
+    if scope:
+        spec = f"spec: {{scope: {scope}, names: {{kind: {kind}}}}}"
+        contents["two"] += text("CustomResourceDefinition", f"all.{version.partition('/')[0]}", "apiextensions.k8s.io/v1", spec)
+    _, errors = documents.read_all({name: ENTRY | {"namespace": name} for name in contents}, contents, [])
+    assert ["is also in objects:one" in error for error in errors.values()] == [True] * is_shared
+
+
+NETWORKS = {
+    "operator": text("Installation", version="operator.tigera.io/v1", rest="spec: {calicoNetwork: {ipPools: [{cidr: RANGE}]}}"),
+    "pool": text("IPPool", version="crd.projectcalico.org/v1", rest="spec: {cidr: RANGE}"),
+    "flannel": text(rest="""data: {net-conf.json: '{"Network": "RANGE"}'}"""),
+    "cilium": text(rest="data: {ipam: cluster-pool, cluster-pool-ipv4-cidr: RANGE}"),
+    "calico": text(
+        "DaemonSet",
+        version="apps/v1",
+        rest="spec: {template: {spec: {volumes: [{hostPath: {path: /etc/cni/net.d}}], "
+        "containers: [{env: [{name: CALICO_IPV4POOL_CIDR, value: RANGE}]}]}}}",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", NETWORKS)
+@pytest.mark.parametrize(("pods", "is_noted"), [("192.168.0.0/16", True), ("10.0.0.0/8", True), ("10.200.0.0/17", False)])
+def test_pod_network_with_another_range_gets_a_note(name, pods, is_noted):
+    notes = pod_ranges.notes(read(NETWORKS[name].replace("RANGE", pods))[0], {"a": ENTRY}, "10.200.0.0/16,fd00::/56")
+    assert [f"{pods}, but kubernetes_controller:cluster:pod_cidr" in note for note in notes.values()] == [True] * is_noted
+
+
 def test_custom_kind_has_namespaces_whatever_its_name():
     assert len(bodies("".join(text("ClusterClass", version="cluster.x-k8s.io/v1", namespace=own) for own in "ab"))) == 2
 
 
 def test_two_entries_may_share_an_object_but_not_contradict_each_other():
     assert read(text("Namespace"), b=text("Namespace"))[1] == {}
-    assert "is also in objects:a, document 1" in read(text("ClusterRole"), b=text("ClusterRole", namespace="stray"))[1]["b"]
+    role = {"kind": "ClusterRole", "version": "rbac.authorization.k8s.io/v1"}
+    assert "is also in objects:a, document 1" in read(text(**role), b=text(**role, namespace="stray"))[1]["b"]
     assert "is also in objects:own," in read(text(), {"own": bodies(text(rest="data: {}"))[0]})[1]["a"]
 
 

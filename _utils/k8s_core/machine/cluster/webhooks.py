@@ -11,15 +11,17 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from k8s_core.machine.clients.apiserver import HEADS, ApiError, Client, Object
-from k8s_core.machine.probe.extensions import ADMISSION, PROBE, WEBHOOK_S
 from k8s_core.model.backups.resources import Resource
 from k8s_core.model.config.types import Instance
+from k8s_core.model.util import selectors
 from k8s_core.system import observations
 
+ADMISSION, WEBHOOK_S = "/apis/admissionregistration.k8s.io/v1", 4
+PROBE = {"metadata": {"name": "kubernetes-controller-probe"}}
+POD = {"spec": {"containers": [{"name": "probe", "image": "probe"}]}}
 TYPES = {"admit": "mutating", "validating": "validating"}  # by the label of the metrics
 SAMPLE = re.compile(r"^apiserver_admission_webhook_(request_total|fail_open_count|rejection_count){(.*)} (\S+)$", re.M)
 PLUGIN = re.compile(r'^apiserver_admission_controller_admission_duration_seconds_count{name="(\w+)"', re.M)
-OPERATORS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
 FAILING = "its calls fail; `journalctl -u kube-apiserver -g 'calling webhook'` says why"
 UNASKED = "the API server cannot be made to call it"
 RESOURCES, CANDIDATES = 3, 50  # tried for each webhook, and objects that are looked at for each resource
@@ -108,7 +110,8 @@ def _writes(client: Client, webhook: Object, resources: Sequence[Resource]) -> I
             yield "PUT", f"{path}/{stored['name']}", document
         elif on_create:
             metadata = {**PROBE["metadata"], "labels": selector.get("matchLabels")}
-            yield "POST", path, {"apiVersion": resource.api_version(version), "kind": resource.kind, "metadata": metadata}
+            head = {"apiVersion": resource.api_version(version), "kind": resource.kind, "metadata": metadata}
+            yield "POST", path, head | (POD if resource.name == "pods" else {})
 
 
 def _matches(rule: Object, resource: Resource) -> bool:
@@ -118,8 +121,5 @@ def _matches(rule: Object, resource: Resource) -> bool:
 
 def _select(client: Client, path: str, selector: Object, limit: int) -> list[Object]:
     """Return the metadata of the objects that match a label selector."""
-    terms = [f"{key}={value}" for key, value in selector.get("matchLabels", {}).items()]
-    for term in selector.get("matchExpressions", ()):
-        terms.append(OPERATORS[term["operator"]].format(term["key"], ",".join(term.get("values", ()))))
-    query = urllib.parse.urlencode({"labelSelector": ",".join(terms), "limit": limit})
+    query = urllib.parse.urlencode({"labelSelector": selectors.text(selector), "limit": limit})
     return [item["metadata"] for item in client.call(f"{path}?{query}", accept=HEADS, probe=True).get("items") or ()]
