@@ -1,7 +1,6 @@
 """Runs a real API server and its etcd on the loopback, for tests that need no nodes."""
 
 import contextlib
-import secrets
 import shutil
 import socket
 import subprocess
@@ -18,7 +17,6 @@ from tests.support import TIMEOUT_S
 from tests.support.authority import Authority
 
 API = {"name": "kube-apiserver", "address": "127.0.0.1", "port": 0}
-TOKEN = secrets.token_hex()
 
 
 def free_port():
@@ -39,16 +37,18 @@ def binaries_in(directory):
 def standalone(directory):
     """Yield a client and the command of kubectl, for a script that has none of pytest's fixtures."""
     programs, authorities = binaries_in(directory / "etcd"), {name: Authority(name) for name in ("kubernetes", "front-proxy")}
-    key = authorities["kubernetes"].issue("service-account").key  # the API server takes the public key from it
-    with running(programs, authorities, dict.fromkeys(("service-account.pub", "service-account.key"), key), directory) as client:
-        yield client, kubectl(programs, directory / "cache")
+    pair = authorities["kubernetes"].issue("service-account")
+    with running(programs, authorities, {"service-account.pub": pair.crt, "service-account.key": pair.key}, directory) as client:
+        yield client, kubectl(programs, authorities, directory)
 
 
-def kubectl(real_binaries, directory):
-    """Return the command of the real kubectl for the API server that runs, with all rights."""
-    flags = live.flags(API)
+def kubectl(real_binaries, authorities, directory):
+    """Return the command of the real kubectl for the API server that runs. Like an operator's, it has a client certificate."""
+    flags, pair = live.flags(API), authorities["kubernetes"].issue("admin")
+    (file := directory / "admin.pem").write_text(pair.crt + pair.key)
     server = [f"--server=https://127.0.0.1:{flags['secure-port']}", f"--certificate-authority={flags['client-ca-file']}"]
-    return [real_binaries["kubectl"], "--kubeconfig=/dev/null", f"--cache-dir={directory}", *server, f"--token={TOKEN}"]
+    client = [f"--client-certificate={file}", f"--client-key={file}", f"--cache-dir={directory}/cache"]
+    return [real_binaries["kubectl"], "--kubeconfig=/dev/null", *server, *client]
 
 
 @contextlib.contextmanager
@@ -65,7 +65,6 @@ def running(real_binaries, authorities, material, directory):
         "requestheader-client-ca-file": authorities["front-proxy"].crt,
         "service-account-key-file": material["service-account.pub"],
         "service-account-signing-key-file": material["service-account.key"],
-        "token-auth-file": f"{TOKEN},admin,admin,system:masters\n",
         FLAG: yaml.safe_dump(document(is_enforced=True)),
     }  # fmt: skip
     for name, text in texts.items():

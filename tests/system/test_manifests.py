@@ -32,9 +32,9 @@ def client(real_binaries, authorities, material, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def kubectl(client, real_binaries, tmp_path_factory):
+def kubectl(client, real_binaries, authorities, tmp_path_factory):
     """Return a function that runs the real kubectl, and returns its output."""
-    command = loopback_api.kubectl(real_binaries, tmp_path_factory.mktemp("kubectl"))
+    command = loopback_api.kubectl(real_binaries, authorities, tmp_path_factory.mktemp("kubectl"))
     return lambda *words, text=None: (
         subprocess.run([*command, *words], input=text, stdout=subprocess.PIPE, text=True, check=True).stdout
     )
@@ -430,6 +430,12 @@ def test_webhook_and_its_custom_resources_wait_for_its_pods_but_others_do_not(wi
     site.settle("deployments/agent")
     assert "has no ready pod at port 443" in site.run()["unproven"][0] and not registered(site)
     assert site.status()["unproven"] == {site.name: ""}
+
+
+@pytest.mark.parametrize("occasion", ["pre-install", "post-install"])
+def test_job_that_may_write_a_ca_into_a_webhook_waits_for_it(with_node, occasion):
+    job = workload(kind="Job").replace("{name: agent}", f"{{name: agent, annotations: {{helm.sh/hook: {occasion}}}}}")
+    assert ("Job agent" in with_node.run(job + guarded(with_node))["created"]) is (occasion == "pre-install")
 
 
 def test_aggregated_api_waits_for_its_pods(with_node):

@@ -53,7 +53,8 @@ class Series:
         fewest, is_time_to_say = dict.fromkeys(deadlines, (math.inf, math.inf)), waiting.every(SAY_S)
         for attempt in itertools.count():
             changes = self._changes()
-            self._pass(task, is_retry or attempt > 0)
+            self._pass(task, is_retry)
+            is_retry = outcome.allow_retry(self.reports)
             if task != "apply" or self.is_stopped:
                 return
             for name, deadline in deadlines.items():

@@ -79,5 +79,6 @@ class File:
             body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": records.name_of(self.name)}}
             own = Manifest(self.name, "its record", body)
             self.fail(own, "waiting" if manifest_objects.may_pass(exc) else "refused", manifest_objects.reason(own, exc, False))
+            self.report["is_unrecorded"] = True
             return False
         return True

@@ -17,7 +17,7 @@ class Gate:
     """
     Tells what keeps a webhook from being registered.
 
-    A webhook waits only for its own pods. Other workloads may need it, such as the Job that writes a CA into it.
+    A webhook waits only for its own pods. Other workloads may need it, such as the one that writes a CA into it.
     """
 
     client: Client

@@ -180,7 +180,10 @@ class Pass:
         manifest = change.manifest
         if manifest.stage is Stage.CUSTOM and manifest.group in self.bookmark["guarded_groups"]:
             return "it waits for its webhook."
+        if manifest.stage is Stage.HOOKS and manifest.entry in self.bookmark["gated_files"]:
+            return "it waits for the file's webhooks."
         if manifest.stage is Stage.WEBHOOKS and (obstacle := Gate(self.clients[0], self.files, self.manifests).obstacle(change)):
+            _add(self.bookmark["gated_files"], manifest.entry)
             _add(self.bookmark["guarded_groups"], *webhook_services.guarded_groups(manifest.body))
             return f"it is held back, as {obstacle}."
         return ""
@@ -209,7 +212,7 @@ class Pass:
         if not manifest.is_implied:
             entry = record.entry(manifest.identity)
             entry.due, entry.since = True, 0
-            entry.unproven = manifest.stage in (Stage.WORKLOADS, Stage.WEBHOOKS) and manifest.kind != "CronJob"
+            entry.unproven = manifest.stage is Stage.WEBHOOKS or (manifest.is_workload and manifest.kind != "CronJob")
         return former
 
     def _conclude(self, change: Change, former: Entry | None, is_sent: bool) -> None:

@@ -1,6 +1,7 @@
 """Ask the cluster what ``model.checks.levels`` has to know of its namespaces and its admission of pods."""
 
 import functools
+import itertools
 import urllib.parse
 from collections.abc import Sequence
 
@@ -14,6 +15,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.objects.documents import Manifest
 from k8s_core.model.util.job import Job
 
+MAX_TRIED = 200  # workloads in one job. Pod Security's refusal of a further one shows when its pods are awaited
 VIOLATION = "violates PodSecurity"
 # Earlier plugins refuse a pod for an account or a class that its file has yet to create.
 REFERENCES = ("serviceAccountName", "serviceAccount", "priorityClassName")
@@ -21,6 +23,7 @@ REFERENCES = ("serviceAccountName", "serviceAccount", "priorityClassName")
 
 def admission(job: Job, api: Component, client: Client | None, declared: Sequence[Manifest]) -> Admission:
     """Return how the declared API server will admit pods. Without a ``client``, there is no cluster yet."""
+    tried = itertools.count()
 
     @functools.cache
     def stored(namespace: str) -> Object | None:
@@ -34,7 +37,7 @@ def admission(job: Job, api: Component, client: Client | None, declared: Sequenc
         return False
 
     def refuses(namespace: str, template: Object) -> bool:
-        return client is not None and is_live() and _refuses(client, namespace, template)
+        return client is not None and next(tried) < MAX_TRIED and is_live() and _refuses(client, namespace, template)
 
     return Admission(enforcement.default_level(api), declared, stored, refuses)
 

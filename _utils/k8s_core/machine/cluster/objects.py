@@ -42,7 +42,8 @@ def declared(document: dict[str, Any]) -> dict[str, Any]:
 
 def patch(client: Client, path: str, document: Object, is_dry_run: bool = False) -> Object:
     """Apply a document, and return the object that the API server has made of it. Raises ApiError."""
-    path = f"{path}?fieldManager={schema.FORMULA}&force=true{'&dryRun=All' if is_dry_run else ''}"
+    # Server-side apply always refuses unknown fields. Its validation would only parse the document again, to find repeated keys.
+    path = f"{path}?fieldManager={schema.FORMULA}&force=true&fieldValidation=Ignore{'&dryRun=All' if is_dry_run else ''}"
     return client.call(path, "PATCH", go_yaml.flow(document), content_type="application/apply-patch+yaml")
 
 

@@ -188,8 +188,9 @@ class ApplyFiles(Step):
     def execute(self, run: Run) -> Result:
         reports, series = run.kept(FileReports), _series(run)
         timeouts = manifest_jobs.timeouts(run.config["manifests"]) | dict.fromkeys(reports.overdue, 0.0)
+        is_retry = not self.is_first and outcome.allow_retry(reports.by_name)
         try:
-            series.run("apply", timeouts, lambda report: report["lacks_network"] or not self.is_first, not self.is_first)
+            series.run("apply", timeouts, lambda report: report["lacks_network"] or not self.is_first, is_retry)
         except FormulaError as exc:
             reports.failures.append(str(exc))
         reports.by_name = series.reports

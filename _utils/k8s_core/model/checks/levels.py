@@ -1,5 +1,6 @@
 """This module finds the workloads in files of manifests whose pods need a higher Pod Security level than their namespace has."""
 
+import functools
 import shlex
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -9,7 +10,7 @@ from k8s_core.model.checks import pod_security
 from k8s_core.model.checks.pod_security import LABEL, Object
 from k8s_core.model.config.derive.pod_security import BASELINE, EXEMPT, PRIVILEGED
 from k8s_core.model.config.parse.fields import value_at
-from k8s_core.model.objects.documents import Manifest, Stage
+from k8s_core.model.objects.documents import Manifest
 from k8s_core.model.util import grouping, messages
 
 RESTRICTED, NAMED = "restricted", 5
@@ -26,13 +27,16 @@ class Admission:
 
     def declaration(self, namespace: str) -> Manifest | None:
         """Return the object that gives a namespace its labels. An entry's key ``namespace`` gives none."""
-        owners = (own for own in self.declared if (own.kind, own.name) == ("Namespace", namespace) and not own.is_implied)
-        return next(owners, None)
+        return self._declarations.get(namespace)
+
+    @functools.cached_property
+    def _declarations(self) -> dict[str, Manifest]:
+        return {own.name: own for own in reversed(self.declared) if own.kind == "Namespace" and not own.is_implied}
 
 
 def faults(manifests: Iterable[Manifest], admission: Admission) -> dict[str, str]:
     """Return an error for each file with such workloads. It names the label that allows them, for each namespace."""
-    workloads = grouping.by_key(((own.entry, own.namespace), own) for own in manifests if own.stage is Stage.WORKLOADS)
+    workloads = grouping.by_key(((own.entry, own.namespace), own) for own in manifests if own.is_workload)
     errors = [(entry, _fault(namespace, group, admission)) for (entry, namespace), group in workloads.items()]
     return {entry: " ".join(texts) for entry, texts in grouping.by_key(pair for pair in errors if pair[1]).items()}
 

@@ -579,7 +579,7 @@ class ManifestFile(TypedDict, total=False):
     apply: Literal["always", "once"]
     #: The namespace of the objects that name none. It is created if it is missing. Default: `default`.
     namespace: Annotated[str, condition_values.namespace]
-    #: How long a deploy waits for a CRD or a webhook that an object needs, and then for a new pod network. Default: 300.
+    #: How long a deploy waits without progress for the file's workloads, or for a CRD or webhook that it needs. Default: 300.
     timeout_s: Annotated[float, timeout]
 
 

@@ -42,6 +42,7 @@ class Stage(enum.IntEnum):
     WORKLOADS = enum.auto()
     WEBHOOKS = enum.auto()  # they may refuse everything until their own pods run
     CUSTOM = enum.auto()
+    HOOKS = enum.auto()  # the Jobs that Helm runs after an installation, such as one that writes a CA into a webhook
 
 
 STAGES = {"Namespace": Stage.NAMESPACES, CRD: Stage.DEFINITIONS}
@@ -104,9 +105,13 @@ class Manifest:
         return (self.group, self.kind) == ("", "Secret")
 
     @property
+    def is_workload(self) -> bool:
+        return self.stage in (Stage.WORKLOADS, Stage.HOOKS)
+
+    @property
     def runs_once(self) -> bool:
         """Tell whether the object is a task, which may be deleted when it is done and must not be repeated then."""
-        return (self.group, self.kind) == ("batch", "Job") or (self.kind == "Pod" and bool(self.hooks))
+        return (self.group, self.kind) == ("batch", "Job") or ((self.group, self.kind) == ("", "Pod") and bool(self.hooks))
 
     @property
     def installs_network(self) -> bool:
@@ -117,6 +122,8 @@ class Manifest:
 
     @functools.cached_property
     def stage(self) -> Stage:
+        if self.runs_once and self.hooks & INSTALL_HOOKS == {"post-install"}:
+            return Stage.HOOKS
         return STAGES.get(self.kind, Stage.SETTINGS) if self.group in kinds.BUILT_IN else Stage.CUSTOM
 
     @functools.cached_property

@@ -41,6 +41,7 @@ class FileReport(TypedDict):
     notes: list[str]  # about the file, whether or not anything has changed
     is_network: bool  # the file has a pod network
     lacks_network: bool  # which is not applied or not available yet
+    is_unrecorded: bool  # its record could not be written, so it may lack what is due
     was_unproven: bool  # in a preview: an earlier deploy has not finished the file
 
 
@@ -50,6 +51,7 @@ class Bookmark(TypedDict):
     position: list[int]  # of the next object; see ``documents.position``
     refused_files: list[str]
     unfinished_files: list[str]
+    gated_files: list[str]  # whose webhooks are held back
     refused_groups: list[str]  # whose CRDs were refused
     new_groups: list[str]  # whose CRDs have just changed, and may not be in force yet
     guarded_groups: list[str]  # whose webhooks are held back
@@ -76,12 +78,14 @@ class Reply(TypedDict):
 def blank() -> FileReport:
     return FileReport(
         fault="", is_due=False, created=[], changed={}, refused=[], waiting=[], unproven=[], left=0, missing=0,
-        warnings=[], notes=[], is_network=False, lacks_network=False, was_unproven=False,
+        warnings=[], notes=[], is_network=False, lacks_network=False, is_unrecorded=False, was_unproven=False,
     )  # fmt: skip
 
 
 def first_bookmark() -> Bookmark:
-    return Bookmark(position=[], refused_files=[], unfinished_files=[], refused_groups=[], new_groups=[], guarded_groups=[])
+    return Bookmark(
+        position=[], refused_files=[], unfinished_files=[], gated_files=[], refused_groups=[], new_groups=[], guarded_groups=[]
+    )
 
 
 def add_failure(report: FileReport, key: Failure, sentence: str) -> None:
@@ -104,8 +108,14 @@ def continued(earlier: FileReport, later: FileReport, is_same_pass: bool) -> Fil
             report[key] = [*dict.fromkeys([*earlier[key], *later[key]])]
         report["left"] += earlier["left"]
         report["is_due"] |= earlier["is_due"]
+        report["is_unrecorded"] |= earlier["is_unrecorded"]
         report["lacks_network"] |= earlier["lacks_network"]
     return report
+
+
+def allow_retry(reports: Mapping[str, FileReport]) -> bool:
+    """Tell whether a pass has left in the records all that the next one has to do."""
+    return bool(reports) and not any(report["is_unrecorded"] for report in reports.values())
 
 
 def is_pending(report: FileReport) -> bool:
