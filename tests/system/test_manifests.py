@@ -587,7 +587,7 @@ def test_record_of_a_large_file_has_parts_and_once_keeps_an_edit(site, monkeypat
 def test_part_of_a_record_fits_into_a_config_map_with_the_longest_names(site):
     stored = manifest_records.Stored(site.name)
     for number in range(record.LINES + 1):
-        identity = kinds.Identity("g" * 253, "K" * 63, "n" * 63, f"{number:0253}")
+        identity = kinds.ObjectIdentity("g" * 253, "K" * 63, "n" * 63, f"{number:0253}")
         stored.record.entries[identity] = record.Entry("d" * 16, True, True, True, True, 2**31, ["d" * 16] * 10)
     stored.save(site.client)
     assert site.record == stored.record

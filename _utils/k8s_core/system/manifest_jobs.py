@@ -4,7 +4,6 @@ This module orders the jobs that work on the files of ``objects``, one after the
 The master sends these jobs to a controller. A state does them in its own process.
 """
 
-import itertools
 import math
 import pathlib
 from collections.abc import Callable, Mapping
@@ -51,32 +50,35 @@ class Series:
         """Do a task. Files are applied again until each is done, or has made no progress for its timeout."""
         deadlines = {name: Deadline(timeout_s) for name, timeout_s in timeouts_s.items()}
         fewest, is_time_to_say = dict.fromkeys(deadlines, (math.inf, math.inf)), waiting.every(SAY_S)
-        for attempt in itertools.count():
+        may_help = False
+
+        def pause_s(attempts: int) -> float:
+            return 0 if may_help else min(attempts, MAX_PAUSE_S)
+
+        for attempt in waiting.repeatedly(pause_s):
+            if attempt and self.stop():
+                self.is_stopped = True
+                return
             changes = self._changes()
             self._pass(task, is_retry)
-            is_retry = outcome.allow_retry(self.reports)
             if task != "apply" or self.is_stopped:
                 return
+            is_retry = outcome.allow_retry(self.reports)
+            changed = {name for name, count in self._changes().items() if count > changes.get(name, 0)}
             for name, deadline in deadlines.items():
-                left, missing = self.reports[name]["left"], self.reports[name]["missing"]
-                if (left, missing) < fewest[name] or self._changes()[name] > changes.get(name, 0):
-                    fewest[name] = (left, missing)
+                lacking = (self.reports[name]["left"], self.reports[name]["missing"])
+                if lacking < fewest[name] or name in changed:
+                    fewest[name] = lacking
                     deadline.restart()
             # An object may depend on a later one, so the rest is tried again at once for as long as that helps.
-            is_blocked = any(report["refused"] or report["waiting"] for report in self.reports.values())
-            may_help = is_blocked and sum(self._changes().values()) > sum(changes.values())
+            may_help = bool(changed) and any(report["refused"] or report["waiting"] for report in self.reports.values())
             pending = [name for name in deadlines if outcome.is_pending(self.reports[name]) and is_awaited(self.reports[name])]
             self.overdue = {name for name in pending if deadlines[name].is_over()}
             awaited = [self.reports[name] for name in pending if name not in self.overdue]
             if not (awaited or may_help):
                 return
-            if not may_help:
-                if attempt == 1 or is_time_to_say():
-                    self.say(f"Waiting for {[*awaited[0]['unproven'], *awaited[0]['waiting']][0]}")
-                waiting.pause(min(attempt + 1, MAX_PAUSE_S))
-            if self.stop():
-                self.is_stopped = True
-                return
+            if awaited and (attempt == 1 or is_time_to_say()):
+                self.say(f"Waiting for {[*awaited[0]['unproven'], *awaited[0]['waiting']][0]}")
 
     def _changes(self) -> dict[str, int]:
         return {name: len(report["created"]) + len(report["changed"]) for name, report in self.reports.items()}

@@ -6,7 +6,7 @@ from k8s_core.errors import log_ignored
 from k8s_core.machine.clients.apiserver import HEADS, NO_ANSWER, ApiError, Client, Object
 from k8s_core.machine.cluster import objects
 from k8s_core.model.objects import kinds
-from k8s_core.model.objects.kinds import Identity
+from k8s_core.model.objects.kinds import ObjectIdentity
 from k8s_core.model.util import grouping
 
 LIST_FROM, LIST_SHARE = 20, 10  # a list pays off for so many objects, unless it has more than so many times as many
@@ -54,11 +54,11 @@ class Catalog:
             log_ignored(exc)
             return None
 
-    def path(self, version: str, identity: Identity) -> str:
+    def path(self, version: str, identity: ObjectIdentity) -> str:
         document = {"apiVersion": version, "metadata": {"name": identity.name, "namespace": identity.namespace}}
         return objects.path_of(document, self.kinds(version)[identity.kind])
 
-    def listed(self, version: str, identities: Collection[Identity]) -> dict[Identity, Object] | None:
+    def listed(self, version: str, identities: Collection[ObjectIdentity]) -> dict[ObjectIdentity, Object] | None:
         """Return those of some objects of one kind that exist; None if it is cheaper to ask for each."""
         if len(identities) < LIST_FROM:
             return None
@@ -75,9 +75,9 @@ class Catalog:
                 result[identity] = {"apiVersion": version, "kind": first.kind, **item}
         return result
 
-    def read(self, identities: Iterable[Identity]) -> dict[Identity, Object]:
+    def read(self, identities: Iterable[ObjectIdentity]) -> dict[ObjectIdentity, Object]:
         """Return those of some objects that exist."""
-        result = dict[Identity, Object]()
+        result = dict[ObjectIdentity, Object]()
         for (group, kind), members in grouping.by_key(((own.group, own.kind), own) for own in identities).items():
             if not (version := self.version(group, kind)):
                 continue

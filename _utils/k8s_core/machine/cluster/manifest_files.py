@@ -4,14 +4,14 @@ from dataclasses import dataclass, field
 
 from k8s_core.machine.clients.apiserver import NO_ANSWER, ApiError, Client
 from k8s_core.machine.cluster import manifest_objects
-from k8s_core.machine.cluster.manifest_objects import Change
+from k8s_core.machine.cluster.manifest_objects import ObjectChange
 from k8s_core.machine.cluster.manifest_records import Stored
 from k8s_core.model.config.sections import ManifestFile
 from k8s_core.model.objects import documents, outcome
 from k8s_core.model.objects import record as records
 from k8s_core.model.objects.documents import Manifest
 from k8s_core.model.objects.outcome import Failure, FileReport
-from k8s_core.model.objects.record import Record
+from k8s_core.model.objects.record import FileRecord
 
 
 @dataclass
@@ -24,7 +24,7 @@ class File:
     report: FileReport = field(default_factory=outcome.blank)
 
     @property
-    def record(self) -> Record:
+    def record(self) -> FileRecord:
         return self.stored.record
 
     @property
@@ -51,7 +51,7 @@ class File:
         outcome.add_failure(self.report, kind, f"{place}: {manifest.label}: {reason}")
         self.report["lacks_network"] |= manifest.installs_network
 
-    def note(self, change: Change) -> None:
+    def note(self, change: ObjectChange) -> None:
         """Report how an object was changed, or would be."""
         manifest, report = change.manifest, self.report
         if not change.present:

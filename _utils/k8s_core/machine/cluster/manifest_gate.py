@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from k8s_core.machine.clients.apiserver import Client
 from k8s_core.machine.cluster import webhook_services
 from k8s_core.machine.cluster.manifest_files import File
-from k8s_core.machine.cluster.manifest_objects import Change
+from k8s_core.machine.cluster.manifest_objects import ObjectChange
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.objects import kinds
 from k8s_core.model.objects.documents import Manifest, Stage
 
 
 @dataclass
-class Gate:
+class WebhookGate:
     """
     Tells what keeps a webhook from being registered.
 
@@ -24,7 +24,7 @@ class Gate:
     files: Mapping[str, File]
     manifests: Sequence[Manifest]
 
-    def obstacle(self, change: Change) -> str:
+    def obstacle(self, change: ObjectChange) -> str:
         """Return why an object must wait; "" if it may be applied. Raises ApiError."""
         manifest = change.manifest
         may_block = manifest.kind not in kinds.ADMISSION or any(

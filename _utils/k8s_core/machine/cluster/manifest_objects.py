@@ -21,7 +21,7 @@ NO_KIND, MAX_REASON = "the cluster has no kind", 400
 
 
 @dataclass
-class Change:
+class ObjectChange:
     """Tracks one object during a pass."""
 
     manifest: Manifest
@@ -44,7 +44,7 @@ class Change:
 
 
 @contextlib.contextmanager
-def _noting_error(change: Change) -> Iterator[None]:
+def _noting_error(change: ObjectChange) -> Iterator[None]:
     """Keep the API server's refusal as the object's own error. Its silence ends the job."""
     try:
         yield
@@ -54,7 +54,7 @@ def _noting_error(change: Change) -> Iterator[None]:
         change.error = exc
 
 
-def locate(catalog: Catalog, change: Change) -> None:
+def locate(catalog: Catalog, change: ObjectChange) -> None:
     """Find an object's path."""
     manifest, version = change.manifest, change.manifest.body["apiVersion"]
     with _noting_error(change):
@@ -67,7 +67,7 @@ def locate(catalog: Catalog, change: Change) -> None:
         change.path, change.document = objects.path_of(document, kind), objects.declared(document)
 
 
-def examine(client: Client, change: Change) -> None:
+def examine(client: Client, change: ObjectChange) -> None:
     """Find out whether an object has to be applied. That changes nothing."""
     if change.error:
         return
@@ -87,7 +87,7 @@ def _completed(present: Object) -> Object:
     return present | {"spec": {"preserveUnknownFields": False, **present["spec"]}} if present["kind"] == kinds.CRD else present
 
 
-def _without_leftovers(client: Client, change: Change) -> Object:
+def _without_leftovers(client: Client, change: ObjectChange) -> Object:
     """Return what an object will be once it is taken over. The API server sets the defaults among the removed fields again."""
     pruned = ownership.without_leftovers(change.result)
     try:
@@ -97,7 +97,7 @@ def _without_leftovers(client: Client, change: Change) -> Object:
         return pruned
 
 
-def write(client: Client, change: Change) -> None:
+def write(client: Client, change: ObjectChange) -> None:
     """Apply an object."""
     document, present = change.document, change.present
     with _noting_error(change):

@@ -18,12 +18,12 @@ from k8s_core.machine.clients.apiserver import NO_ANSWER, ApiError, Client
 from k8s_core.machine.cluster import manifest_objects, manifest_tasks, webhook_services
 from k8s_core.machine.cluster.catalog import Catalog
 from k8s_core.machine.cluster.manifest_files import File
-from k8s_core.machine.cluster.manifest_gate import Gate
-from k8s_core.machine.cluster.manifest_objects import Change
+from k8s_core.machine.cluster.manifest_gate import WebhookGate
+from k8s_core.machine.cluster.manifest_objects import ObjectChange
 from k8s_core.machine.cluster.manifest_proof import Judge
 from k8s_core.model.objects import record as records
 from k8s_core.model.objects.documents import Manifest, Stage
-from k8s_core.model.objects.kinds import Identity
+from k8s_core.model.objects.kinds import ObjectIdentity
 from k8s_core.model.objects.outcome import Bookmark, Failure, Order
 from k8s_core.model.objects.record import Entry
 from k8s_core.model.util import grouping
@@ -44,7 +44,7 @@ class Pass:
     catalog: Catalog
     files: Mapping[str, File]
     manifests: Sequence[Manifest]  # of all files, in order
-    runs: set[tuple[Identity, str]]  # the Jobs that any file has ever run, with the digests of their contents
+    runs: set[tuple[ObjectIdentity, str]]  # the Jobs that any file has ever run, with the digests of their contents
     order: Order
     bookmark: Bookmark
     deadline: Deadline
@@ -84,7 +84,7 @@ class Pass:
         entry = self.files[manifest.entry].record.entries.get(manifest.identity)
         return entry is not None and entry.digest == manifest.digest and not entry.due
 
-    def _prepare(self, stage: Stage, manifests: Sequence[Manifest]) -> list[Change]:
+    def _prepare(self, stage: Stage, manifests: Sequence[Manifest]) -> list[ObjectChange]:
         """Return the objects of a stage with their paths, and with the cluster's objects where a list brings those cheaply."""
         if not manifests:
             return []
@@ -103,17 +103,17 @@ class Pass:
         self.deadline = self.deadline.later(time.monotonic() - began)  # or a slow list would leave each job no time for objects
         return changes
 
-    def _change(self, manifest: Manifest) -> Change:
+    def _change(self, manifest: Manifest) -> ObjectChange:
         entry = self.files[manifest.entry].record.entries.get(manifest.identity, Entry())
         # Only a change of the file takes an object over, so that an update of the formula restarts no pod.
         is_new = entry.digest not in (manifest.digest, records.BLIND)
         takes_over = is_new and not (entry.owned or manifest.runs_once or manifest.is_implied)
         tries_out = self.is_preview and (manifest.number <= TRIED_EARLY or manifest.identity.namespace not in self._absent)
-        change = Change(manifest, self._is_same(manifest), takes_over, tries_out)
+        change = ObjectChange(manifest, self._is_same(manifest), takes_over, tries_out)
         manifest_objects.locate(self.catalog, change)
         return change
 
-    def _read(self, version: str, changes: Sequence[Change]) -> None:
+    def _read(self, version: str, changes: Sequence[ObjectChange]) -> None:
         identities = [own.manifest.identity._replace(namespace=own.document["metadata"].get("namespace", "")) for own in changes]
         try:
             listed = self.catalog.listed(version, identities)
@@ -134,7 +134,7 @@ class Pass:
         for name in (*self.bookmark["refused_files"], *dependents):
             self._held.setdefault(name, False)
 
-    def _take(self, batch: Sequence[Change]) -> int:
+    def _take(self, batch: Sequence[ObjectChange]) -> int:
         """Compare or apply objects, and return how many of them the time was enough for."""
         batch = batch[: parallel.each(self.clients, manifest_objects.examine, batch, self.deadline)]
         due = [own for own in batch if own.is_due]
@@ -146,7 +146,7 @@ class Pass:
         unwritten = self._write(admitted)
         return next(index for index, own in enumerate(batch) if own is unwritten[0]) if unwritten else len(batch)
 
-    def _preview(self, change: Change) -> None:
+    def _preview(self, change: ObjectChange) -> None:
         manifest, error = change.manifest, change.error
         # Before the earlier objects exist, a dry run can judge little but the content of this one.
         if error and error.status != 403 and not self._may_pass(manifest, error):
@@ -158,7 +158,7 @@ class Pass:
             self._absent.add(manifest.name)
         _add(self.bookmark["new_groups"], manifest.defined_group)
 
-    def _admits(self, change: Change) -> bool:
+    def _admits(self, change: ObjectChange) -> bool:
         """Tell whether an object may be written now, and report it otherwise."""
         manifest, file = change.manifest, self.files[change.manifest.entry]
         if file.name in self._held:
@@ -176,19 +176,21 @@ class Pass:
             return True
         return False
 
-    def _obstacle(self, change: Change) -> str:
+    def _obstacle(self, change: ObjectChange) -> str:
         manifest = change.manifest
         if manifest.stage is Stage.CUSTOM and manifest.group in self.bookmark["guarded_groups"]:
             return "it waits for its webhook."
         if manifest.stage is Stage.HOOKS and manifest.entry in self.bookmark["gated_files"]:
             return "it waits for the file's webhooks."
-        if manifest.stage is Stage.WEBHOOKS and (obstacle := Gate(self.clients[0], self.files, self.manifests).obstacle(change)):
+        if manifest.stage is Stage.WEBHOOKS and (
+            obstacle := WebhookGate(self.clients[0], self.files, self.manifests).obstacle(change)
+        ):
             _add(self.bookmark["gated_files"], manifest.entry)
             _add(self.bookmark["guarded_groups"], *webhook_services.guarded_groups(manifest.body))
             return f"it is held back, as {obstacle}."
         return ""
 
-    def _write(self, changes: Sequence[Change]) -> Sequence[Change]:
+    def _write(self, changes: Sequence[ObjectChange]) -> Sequence[ObjectChange]:
         """Apply objects between two writes of their records. Return those that the time was too short for."""
         files = {own.manifest.entry: self.files[own.manifest.entry] for own in changes}
         before = {id(own): self._announce(own.manifest) for own in changes}
@@ -215,7 +217,7 @@ class Pass:
             entry.unproven = manifest.stage is Stage.WEBHOOKS or (manifest.is_workload and manifest.kind != "CronJob")
         return former
 
-    def _conclude(self, change: Change, former: Entry | None, is_sent: bool) -> None:
+    def _conclude(self, change: ObjectChange, former: Entry | None, is_sent: bool) -> None:
         """Note in the record and the report what became of an object."""
         manifest, file = change.manifest, self.files[change.manifest.entry]
         if not is_sent or (change.error and change.error.status < 500):  # after a server's error, it may have been written
@@ -238,7 +240,7 @@ class Pass:
         elif former and not former.unproven and change.keeps_generation:
             entry.unproven = False  # its pods stay as they are
 
-    def _await_definitions(self, changes: Sequence[Change]) -> None:
+    def _await_definitions(self, changes: Sequence[ObjectChange]) -> None:
         """Wait until the API serves changed CRDs, without which an operator's pod would exit. The others get an error."""
         _add(self.bookmark["new_groups"], *(own.manifest.defined_group for own in changes))
         for _ in waiting.attempts(ESTABLISHED_S, 0.5):
@@ -253,7 +255,7 @@ class Pass:
     def _may_pass(self, manifest: Manifest, error: ApiError) -> bool:
         return manifest_objects.may_pass(error) or manifest.group in self.bookmark["new_groups"]
 
-    def _fail(self, change: Change, error: ApiError) -> None:
+    def _fail(self, change: ObjectChange, error: ApiError) -> None:
         if error.status == NO_ANSWER:
             raise error
         manifest, file = change.manifest, self.files[change.manifest.entry]
@@ -273,7 +275,7 @@ class Pass:
             file.fail(manifest, kind, reason)
 
 
-def _batches(stage: Stage, changes: Sequence[Change]) -> Iterator[Sequence[Change]]:
+def _batches(stage: Stage, changes: Sequence[ObjectChange]) -> Iterator[Sequence[ObjectChange]]:
     """Yield the objects that may be written at the same time. A custom resource may need one of another kind before it."""
     for _, members in itertools.groupby(
         changes, lambda own: own.manifest.kind if stage is Stage.CUSTOM else own.manifest.is_implied

@@ -13,11 +13,12 @@ from k8s_core.model.config import masking
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Instance
 from k8s_core.model.controllers.status import FileStatus
+from k8s_core.model.nodes.node_reports import NO_NETWORK
 from k8s_core.model.objects import availability, documents, dropped, kinds
-from k8s_core.model.objects.availability import Shortfall
-from k8s_core.model.objects.kinds import Identity
+from k8s_core.model.objects.availability import Unavailability
+from k8s_core.model.objects.kinds import ObjectIdentity
 from k8s_core.model.objects.outcome import MAX_ERRORS
-from k8s_core.model.objects.record import Record
+from k8s_core.model.objects.record import FileRecord
 from k8s_core.model.util import grouping
 
 SETTLE_S = 5  # a pod without a readiness probe is ready from its start until it crashes
@@ -29,21 +30,21 @@ class Judge:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog, self._client = catalog, catalog.client
 
-    def shortfalls(self, identities: Iterable[Identity], is_secret: bool) -> dict[Identity, Shortfall]:
+    def shortfalls(self, identities: Iterable[ObjectIdentity], is_secret: bool) -> dict[ObjectIdentity, Unavailability]:
         """Return what those objects lack that do not work. One that is gone lacks nothing. Only the first get a cause."""
-        result = dict[Identity, Shortfall]()
+        result = dict[ObjectIdentity, Unavailability]()
         for identity, present in self._catalog.read(identities).items():
             if identity.kind in kinds.ADMISSION:
                 short = self._of_webhooks(identity, present)
             elif manifest_tasks.finalizer(present):
-                short = Shortfall("is not in the file's record yet")
+                short = Unavailability("is not in the file's record yet")
             elif (short := availability.shortfall(present)) and (identity.kind == "DaemonSet" or len(result) < MAX_ERRORS):
                 short = self._examined(identity, present, short, is_secret)
             if short:
                 result[identity] = short
         return result
 
-    def prove(self, record: Record, is_secret: bool) -> dict[Identity, Shortfall]:
+    def prove(self, record: FileRecord, is_secret: bool) -> dict[ObjectIdentity, Unavailability]:
         """Clear the mark of each unproven object that has worked for a while, and return what the others lack."""
         result, now = self.shortfalls(record.unproven, is_secret), int(time.time())
         for identity in record.unproven:
@@ -52,10 +53,12 @@ class Judge:
             if entry.since and (identity.kind == "Job" or abs(now - entry.since) >= SETTLE_S):
                 entry.unproven, entry.since = False, 0
             elif entry.since:
-                result[identity] = Shortfall(f"has yet to work for {SETTLE_S} s", 0)
+                result[identity] = Unavailability(f"has yet to work for {SETTLE_S} s", 0)
         return result
 
-    def _examined(self, identity: Identity, workload: Object, short: Shortfall, is_secret: bool) -> Shortfall | None:
+    def _examined(
+        self, identity: ObjectIdentity, workload: Object, short: Unavailability, is_secret: bool
+    ) -> Unavailability | None:
         """Return a shortfall with its cause; None if it is only that of a DaemonSet on nodes that are down."""
         pods = [workload] if identity.kind == "Pod" else []
         if labels := availability.selector(workload):
@@ -69,20 +72,26 @@ class Judge:
             text += f". It is not run again as it is. To go on without it: `{dropped.delete_command([identity])}`"
         return short._replace(text=text)
 
-    def _of_webhooks(self, identity: Identity, configuration: Object) -> Shortfall | None:
+    def _of_webhooks(self, identity: ObjectIdentity, configuration: Object) -> Unavailability | None:
         if error := masking.redact(webhook_services.failing(self._client, configuration), ()):
-            return Shortfall(
+            return Unavailability(
                 f"blocks the writes that it covers: {error}. To unregister it: `{dropped.delete_command([identity])}`"
             )
         return None
 
     @functools.cached_property
     def _down_nodes(self) -> set[str]:
-        return {node["metadata"]["name"] for node in self._client.items("/api/v1/nodes") if availability.is_down(node)}
+        return {node["metadata"]["name"] for node in self._client.items("/api/v1/nodes") if is_down(node)}
+
+
+def is_down(node: Object) -> bool:
+    """Tell whether a node has trouble of its own. A missing pod network is none, because a file may be the cause."""
+    ready = availability.condition(node, "Ready")
+    return ready.get("status") != "True" and NO_NETWORK not in ready.get("message", "")
 
 
 def leftovers(
-    catalog: Catalog, records: Mapping[str, Record], names: Collection[str], declared: Iterable[Identity]
+    catalog: Catalog, records: Mapping[str, FileRecord], names: Collection[str], declared: Iterable[ObjectIdentity]
 ) -> dict[str, str]:
     """Return a note for each file whose dropped objects still exist, and take those that are gone out of its record."""
     notes = {}
@@ -95,7 +104,7 @@ def leftovers(
     return notes
 
 
-def _read_each_kind(catalog: Catalog, identities: Iterable[Identity]) -> Iterator[tuple[Identity, Object | None]]:
+def _read_each_kind(catalog: Catalog, identities: Iterable[ObjectIdentity]) -> Iterator[tuple[ObjectIdentity, Object | None]]:
     """Yield each object, or None for one that is gone. A kind whose conversion webhook or aggregated API is down is left out."""
     for members in grouping.by_key(((own.group, own.kind), own) for own in identities).values():
         try:

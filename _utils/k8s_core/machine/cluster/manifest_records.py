@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from k8s_core.errors import FormulaError
 from k8s_core.machine.clients.apiserver import HEADS, Client, Object
 from k8s_core.model.objects import record as records
-from k8s_core.model.objects.record import Record
+from k8s_core.model.objects.record import FileRecord
 
 PATH = "/api/v1/namespaces/kube-system/configmaps"
 
@@ -17,7 +17,7 @@ class Stored:
     """Holds a file's record, and its ConfigMaps as the cluster has them."""
 
     name: str
-    record: Record = field(default_factory=Record)
+    record: FileRecord = field(default_factory=FileRecord)
     parts: list[Object] = field(default_factory=list)
 
     @property
@@ -65,7 +65,7 @@ def _load(client: Client, file: str, names: set[str]) -> Stored:
             break
         parts.append(part)
     try:
-        return Stored(file, Record.load([part.get("data") or {} for part in parts]), parts)
+        return Stored(file, FileRecord.load([part.get("data") or {} for part in parts]), parts)
     except (ValueError, TypeError):
         raise FormulaError(
             f"The ConfigMap {records.name_of(file)} in kube-system was edited, and cannot be read. Undo that edit. If you delete "

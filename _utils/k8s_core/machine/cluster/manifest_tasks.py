@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable
 from k8s_core.machine.clients.apiserver import Object
 from k8s_core.machine.cluster.catalog import Catalog
 from k8s_core.machine.cluster.manifest_records import Stored
-from k8s_core.model.objects.kinds import Identity
-from k8s_core.model.objects.record import Record
+from k8s_core.model.objects.kinds import ObjectIdentity
+from k8s_core.model.objects.record import FileRecord
 
 UNRECORDED = "kubernetes-controller.invalid/unrecorded-"  # and the digest
 
@@ -29,7 +29,7 @@ def finalizer(present: Object) -> str:
     return next((name for name in present["metadata"].get("finalizers", ()) if name.startswith(UNRECORDED)), "")
 
 
-def collect(catalog: Catalog, record: Record, save: Callable[[], bool]) -> None:
+def collect(catalog: Catalog, record: FileRecord, save: Callable[[], bool]) -> None:
     """Add the tasks that still have their finalizer to the record. Release them if ``save`` has stored that. Raises ApiError."""
     recent = (own for own, entry in record.entries.items() if own.kind in ("Job", "Pod") and (entry.due or entry.unproven))
     held = {identity: present for identity, present in catalog.read(recent).items() if finalizer(present)}
@@ -41,7 +41,7 @@ def collect(catalog: Catalog, record: Record, save: Callable[[], bool]) -> None:
         catalog.client.find(path, method="PATCH", document=patch, content_type="application/strategic-merge-patch+json")
 
 
-def runs(records: Iterable[Stored]) -> set[tuple[Identity, str]]:
+def runs(records: Iterable[Stored]) -> set[tuple[ObjectIdentity, str]]:
     """Return each task that has run, with the digest of its content. All records count, as a task may move to another file."""
     entries = (pair for stored in records for pair in stored.record.entries.items())
     return {(identity, digest) for identity, entry in entries for digest in entry.runs}

@@ -57,7 +57,7 @@ def check(run: Run) -> Iterator[Step]:
     plan, reports = controllers.plan_of(run), run.keep(FileReports())
     if plan.installed and not (plan.serving and planning.is_healthy(run.cluster)):
         return
-    yield CheckFiles(CHECK, ("compare" if run.test else "check") if plan.installed else "read")
+    yield CompareFiles(CHECK, ("compare" if run.test else "check") if plan.installed else "read")
     if reports.failures:  # the rollout may be what mends the API
         yield warning(CHECK, f"The files of `objects` could not be checked beforehand: {reports.failures.pop()}")
     if faults := [report["fault"] for report in reports.by_name.values() if report["fault"]]:
@@ -156,7 +156,7 @@ class ShowFile(Step):
 
 
 @dataclass(frozen=True)
-class CheckFiles(Step):
+class CompareFiles(Step):
     """Reads the files, and compares them with the cluster if there is one."""
 
     task: outcome.Task

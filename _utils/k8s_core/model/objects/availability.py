@@ -4,14 +4,13 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from k8s_core.model.config.parse.fields import value_at
-from k8s_core.model.nodes import node_reports
 from k8s_core.model.util import selectors
 
 Object = Mapping[str, Any]
 MAX_MESSAGE = 200
 
 
-class Shortfall(NamedTuple):
+class Unavailability(NamedTuple):
     """Describes what a workload lacks."""
 
     text: str  # follows its name
@@ -19,33 +18,33 @@ class Shortfall(NamedTuple):
     is_final: bool = False  # waiting cannot help
 
 
-def shortfall(workload: Object) -> Shortfall | None:
+def shortfall(workload: Object) -> Unavailability | None:
     """Return what keeps a workload or an APIService from counting as available; None if nothing does."""
     kind, spec, status = workload["kind"], workload.get("spec", {}), workload.get("status", {})
     if kind == "Job":
         return _of_job(workload)
     if kind == "Pod":
         if status.get("phase") == "Failed":
-            return Shortfall("has failed", is_final=True)
-        return None if status.get("phase") == "Succeeded" or is_ready(workload) else Shortfall("is not ready")
+            return Unavailability("has failed", is_final=True)
+        return None if status.get("phase") == "Succeeded" or is_ready(workload) else Unavailability("is not ready")
     if kind == "APIService":
-        return None if _condition(workload, "Available").get("status") == "True" else Shortfall("is not available")
+        return None if condition(workload, "Available").get("status") == "True" else Unavailability("is not available")
     if kind == "CronJob" or spec.get("paused"):
         return None
     if status.get("observedGeneration", 0) < workload["metadata"]["generation"]:
-        return Shortfall("has not been taken up by the controller manager", 2**31)
+        return Unavailability("has not been taken up by the controller manager", 2**31)
     wanted, updated, available = _counts(workload)
     outdated = wanted - updated
     if kind == "Deployment":
         outdated = max(outdated, status.get("replicas", 0) - updated)
         # Its own strategy says how many pods it can spare, as when it has more replicas than there are nodes.
-        is_enough = available >= min(wanted, 1) and _condition(workload, "Available").get("status") == "True"
+        is_enough = available >= min(wanted, 1) and condition(workload, "Available").get("status") == "True"
     else:
         is_enough = available >= wanted
     if outdated <= 0 and is_enough:
         return None
     text = f"has {available} of {wanted} pods available" + (f", and {outdated} not updated" if outdated > 0 else "")
-    return Shortfall(text, max(outdated, 0) + max(wanted - available, 0))
+    return Unavailability(text, max(outdated, 0) + max(wanted - available, 0))
 
 
 def _counts(workload: Object) -> tuple[int, int, int]:
@@ -61,20 +60,14 @@ def _counts(workload: Object) -> tuple[int, int, int]:
     return wanted, updated + (value_at(spec, "updateStrategy", "rollingUpdate", "partition") or 0), available
 
 
-def _of_job(job: Object) -> Shortfall | None:
-    if _condition(job, "Failed").get("status") == "True":
-        return Shortfall("has failed", is_final=True)
-    if _condition(job, "Complete").get("status") == "True" or job["spec"].get("suspend"):
+def _of_job(job: Object) -> Unavailability | None:
+    if condition(job, "Failed").get("status") == "True":
+        return Unavailability("has failed", is_final=True)
+    if condition(job, "Complete").get("status") == "True" or job["spec"].get("suspend"):
         return None
-    return Shortfall(
+    return Unavailability(
         "has not completed", max((job["spec"].get("completions") or 1) - job.get("status", {}).get("succeeded", 0), 1)
     )
-
-
-def is_down(node: Object) -> bool:
-    """Tell whether a node has trouble of its own. A missing pod network is none, because a file may be the cause."""
-    ready = _condition(node, "Ready")
-    return ready.get("status") != "True" and node_reports.NO_NETWORK not in ready.get("message", "")
 
 
 def lacks_only(daemon_set: Object, pods: Sequence[Object], down: Collection[str]) -> bool:
@@ -87,7 +80,7 @@ def lacks_only(daemon_set: Object, pods: Sequence[Object], down: Collection[str]
 
 
 def is_ready(pod: Object) -> bool:
-    return _condition(pod, "Ready").get("status") == "True" and "deletionTimestamp" not in pod["metadata"]
+    return condition(pod, "Ready").get("status") == "True" and "deletionTimestamp" not in pod["metadata"]
 
 
 def cause(workload: Object, pods: Sequence[Object], down: Collection[str], is_secret: bool) -> str:
@@ -104,10 +97,10 @@ def cause(workload: Object, pods: Sequence[Object], down: Collection[str], is_se
             return f"its pod {name} is on {node}, which is not Ready. Repair or remove that node"
         containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
         states = [own["state"].get("waiting") or own["state"].get("terminated") for own in containers if not own.get("ready")]
-        state = next(filter(None, states), {}) if node else _condition(pod, "PodScheduled")
+        state = next(filter(None, states), {}) if node else condition(pod, "PodScheduled")
         return f"its pod {name}{f' on {node}' if node else ''}: {described(state) or 'not ready'}"
-    failures = [_condition(workload, name) for name in ("ReplicaFailure", "Failed")]
-    return described(next(filter(None, failures), _condition(workload, "Available") if workload["kind"] == "APIService" else {}))
+    failures = [condition(workload, name) for name in ("ReplicaFailure", "Failed")]
+    return described(next(filter(None, failures), condition(workload, "Available") if workload["kind"] == "APIService" else {}))
 
 
 def selector(workload: Object) -> str:
@@ -116,5 +109,5 @@ def selector(workload: Object) -> str:
     return selectors.text({"matchLabels": own} if workload["kind"] == "ReplicationController" else own)
 
 
-def _condition(document: Object, name: str) -> Object:
+def condition(document: Object, name: str) -> Object:
     return next((own for own in document.get("status", {}).get("conditions") or () if own["type"] == name), {})

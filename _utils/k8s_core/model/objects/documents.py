@@ -18,7 +18,7 @@ from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import ManifestFile, Shared
 from k8s_core.model.objects import kinds, stream
-from k8s_core.model.objects.kinds import CRD, WEBHOOKS, WORKLOADS, Identity
+from k8s_core.model.objects.kinds import CRD, WEBHOOKS, WORKLOADS, ObjectIdentity
 
 Scopes = Callable[[str, str], bool | None]  # tells whether a group's kind is cluster-wide; None if that is not known
 MAX_OBJECTS = 20_000  # in one file
@@ -93,8 +93,8 @@ class Manifest:
         return f"{self.kind} {self.namespace}/{self.name}" if has_namespace else f"{self.kind} {self.name}"
 
     @functools.cached_property
-    def identity(self) -> Identity:
-        return Identity(self.group, self.kind, "" if self.is_cluster_wide else self.namespace, self.name)
+    def identity(self) -> ObjectIdentity:
+        return ObjectIdentity(self.group, self.kind, "" if self.is_cluster_wide else self.namespace, self.name)
 
     @property
     def hooks(self) -> set[str]:
@@ -176,7 +176,7 @@ def _read(name: str, entry: ManifestFile, content: object) -> list[Manifest]:
 
 def _unique(manifests: Iterable[Manifest]) -> list[Manifest]:
     """Return each object of a file once. Raises FormulaError if the file contradicts itself."""
-    result = dict[Identity, Manifest]()
+    result = dict[ObjectIdentity, Manifest]()
     for manifest in manifests:
         first = result.setdefault(manifest.identity, manifest)
         if first is manifest or manifest.is_implied:

@@ -7,8 +7,8 @@ from typing import Any
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.objects import kinds
-from k8s_core.model.objects.kinds import CRD, Identity
-from k8s_core.model.objects.record import Record
+from k8s_core.model.objects.kinds import CRD, ObjectIdentity
+from k8s_core.model.objects.record import FileRecord
 from k8s_core.model.util import grouping, messages
 
 POLICY, KEEP = "helm.sh/resource-policy", "keep"  # charts mark what must outlive them in this way
@@ -16,13 +16,15 @@ WITH_CONTENT = ("Namespace", CRD, "PersistentVolumeClaim", "PersistentVolume")
 MAX_NAMED, MAX_LISTED = 5, 200
 
 
-def candidates(records: Mapping[str, Record], names: Collection[str], declared: Iterable[Identity]) -> dict[str, list[Identity]]:
+def candidates(
+    records: Mapping[str, FileRecord], names: Collection[str], declared: Iterable[ObjectIdentity]
+) -> dict[str, list[ObjectIdentity]]:
     """
     Return the recorded objects that nothing declares or needs any more, by file. They may be gone.
 
     ``names`` are the files in the pillar, and ``declared`` the objects that are known beside the records.
     """
-    gone, active = list[tuple[str, Identity]](), set(declared)
+    gone, active = list[tuple[str, ObjectIdentity]](), set(declared)
     for name, record in records.items():
         is_removed = name not in names and record.mode == "always"  # what a ``once`` has applied belongs to another tool
         for identity, entry in record.entries.items():
@@ -35,7 +37,7 @@ def candidates(records: Mapping[str, Record], names: Collection[str], declared: 
     needed = {("Namespace", name) for name in (*kinds.OWN_NAMESPACES, *(own.namespace for own in active))}
     groups = {own.group for own in active}
 
-    def is_needed(own: Identity) -> bool:
+    def is_needed(own: ObjectIdentity) -> bool:
         return own in active or (own.kind, own.name) in needed or (own.kind == CRD and own.name.partition(".")[2] in groups)
 
     return grouping.by_key((name, identity) for name, identity in gone if not is_needed(identity))
@@ -48,7 +50,7 @@ def is_left(present: Mapping[str, Any] | None) -> bool:
     return bool(value_at(present, "metadata", "annotations", POLICY) != KEEP)
 
 
-def note(name: str, identities: Sequence[Identity], is_unproven: bool) -> str:
+def note(name: str, identities: Sequence[ObjectIdentity], is_unproven: bool) -> str:
     """Return the text that lists the objects which are left of a file."""
     labels = messages.some([own.label for own in identities], MAX_NAMED)
     when = ", once the file is done without them" if is_unproven else ""
@@ -63,12 +65,12 @@ def note(name: str, identities: Sequence[Identity], is_unproven: bool) -> str:
     return "\n".join([*lines, f"To keep an object instead, give it the annotation {POLICY}={KEEP}."])
 
 
-def _commands(identities: Iterable[Identity]) -> list[str]:
+def _commands(identities: Iterable[ObjectIdentity]) -> list[str]:
     steps = grouping.by_key(((own.kind in kinds.WEBHOOKS, own.group in kinds.BUILT_IN, own.namespace), own) for own in identities)
     return [f"  {delete_command(members)}" for members in steps.values()]
 
 
-def delete_command(identities: Sequence[Identity]) -> str:
+def delete_command(identities: Sequence[ObjectIdentity]) -> str:
     """Return the command that deletes objects of one namespace."""
     scope = ["-n", identities[0].namespace] if identities[0].namespace else []
     return shlex.join(["kubectl", *scope, "delete", *(own.argument for own in identities)])

@@ -44,7 +44,7 @@ BUILT_IN: dict[str, tuple[str, ...]] = {
 SOUNDS_CLUSTER_WIDE = re.compile(r"(Cluster|Global)[A-Z]\w*|\w+Class|\w*Clusterwide\w+")
 
 
-class Identity(NamedTuple):
+class ObjectIdentity(NamedTuple):
     """Names an object, whatever its API version."""
 
     group: str
@@ -53,7 +53,7 @@ class Identity(NamedTuple):
     name: str
 
     @classmethod
-    def parse(cls, text: str) -> "Identity":
+    def parse(cls, text: str) -> "ObjectIdentity":
         return cls(*text.split("/", 3))
 
     def __str__(self) -> str:

@@ -8,7 +8,7 @@ order, so a line only ever moves to an earlier part, and writing the parts from 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from k8s_core.model.objects.kinds import Identity
+from k8s_core.model.objects.kinds import ObjectIdentity
 
 PREFIX = "kubernetes-controller.objects."
 LINES = 1000  # in a part. With the longest names, they have two thirds of the size that a ConfigMap may have
@@ -54,23 +54,23 @@ class Entry:
 
 
 @dataclass
-class Record:
+class FileRecord:
     """Holds the record of one file."""
 
-    entries: dict[Identity, Entry] = field(default_factory=dict)
+    entries: dict[ObjectIdentity, Entry] = field(default_factory=dict)
     mode: str = ""  # the file's ``apply``; "" in a record of release 1.3.0
     finished: str = ""  # when the file was first done
     is_unproven: bool = False  # set before the first change, and cleared when the whole file is applied and works
     is_network: bool = False
 
     @classmethod
-    def load(cls, parts: Sequence[Mapping[str, str]]) -> "Record":
+    def load(cls, parts: Sequence[Mapping[str, str]]) -> "FileRecord":
         """Build a record from the data of its ConfigMaps. Raises ValueError and TypeError."""
         head = parts[0] if parts else {}
         record = cls({}, head.get("apply", ""), head.get("finished", ""), "unproven" in head, "network" in head)
         for line in filter(None, (line for part in parts for line in part.get("objects", "").split("\n"))):
             text, _, key = line.partition(" ")
-            identity, entry = Identity.parse(key), Entry.parse(text)
+            identity, entry = ObjectIdentity.parse(key), Entry.parse(text)
             if not record.mode and (identity.group, identity.kind) in (("batch", "Job"), ("", "Pod")):
                 entry.runs = [entry.digest]
             record.entries.setdefault(identity, entry)
@@ -84,11 +84,11 @@ class Record:
         parts[0] |= {"apply": self.mode, "finished": self.finished} | {key: "true" for key, is_set in flags.items() if is_set}
         return parts
 
-    def entry(self, identity: Identity) -> Entry:
+    def entry(self, identity: ObjectIdentity) -> Entry:
         """Return the entry of an object, and add it if there is none."""
         return self.entries.setdefault(identity, Entry())
 
-    def forget(self, identity: Identity) -> None:
+    def forget(self, identity: ObjectIdentity) -> None:
         """Remove the entry of an object that is gone. That of a Job stays, because a later file may have the Job again."""
         if runs := self.entries[identity].runs:
             self.entries[identity] = Entry(runs=runs)
@@ -96,7 +96,7 @@ class Record:
             del self.entries[identity]
 
     @property
-    def unproven(self) -> list[Identity]:
+    def unproven(self) -> list[ObjectIdentity]:
         return [identity for identity, entry in self.entries.items() if entry.unproven]
 
 

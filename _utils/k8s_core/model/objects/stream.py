@@ -4,7 +4,6 @@ This module splits a file into documents as kubectl does: see ``YAMLOrJSONDecode
 A file that begins with ``{`` is a row of JSON objects. If the first or second of them is no JSON, the rest is YAML.
 """
 
-import codecs
 import json
 import math
 import re
@@ -17,6 +16,7 @@ from k8s_core.model.formats.go_yaml import Unreadable
 from k8s_core.model.util.units import MIB
 
 MAX_BYTES = 32 * MIB
+UTF16_MARKS = (b"\xff\xfe", b"\xfe\xff")
 SPACE, SURROGATE = re.compile(r"[ \t\r\n]*"), re.compile("[\ud800-\udfff]")
 HELM_KEYS = ("Pulled", "Digest", "NAME", "LAST DEPLOYED", "NOTES", "WARNING", "Error")
 OF_HELM = "is a message of helm's, and no part of a manifest. Delete such lines"
@@ -24,6 +24,7 @@ OF_HELM = "is a message of helm's, and no part of a manifest. Delete such lines"
 PASTED = {
     rf"({'|'.join(HELM_KEYS)}):|\w+\.go:\d+: ": OF_HELM,
     r"[ -]*\xa0|[\w ./-]*:\xa0": go_yaml.NO_BREAK,
+    r"//|/\*": "is a comment of a kind that neither YAML nor JSON has. Delete it",
     r"```": "is the fence of a code block. Delete it",
     r"\$ \w": "is a shell's prompt. Delete it",
     r"(?i:<!doctype html|<html)|404: Not Found": "is a web server's page, and no manifest. Check the address of the download",
@@ -55,7 +56,7 @@ def _decoded(content: str | bytes) -> str:
     if len(data) > MAX_BYTES:
         raise FormulaError(f"its size is above the limit of {MAX_BYTES // MIB} MiB. Split it")
     try:
-        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+        text = data.decode("utf-16" if data.startswith(UTF16_MARKS) else "utf-8-sig")
     except UnicodeDecodeError as exc:
         line = data.count(b"\n", 0, exc.start) + 1
         raise FormulaError(f"line {line}: is not text in UTF-8") from None

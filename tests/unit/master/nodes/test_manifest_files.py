@@ -152,7 +152,7 @@ def test_only_a_pod_network_is_awaited_before_dns(cluster, is_network):
     assert trace.errors == [] and (manifests.AWAIT in [step.title for step in trace.steps]) is not is_network
 
 
-@pytest.mark.parametrize(("step", "is_plan"), [("CheckFiles", True), ("ApplyFiles", False)])
+@pytest.mark.parametrize(("step", "is_plan"), [("CompareFiles", True), ("ApplyFiles", False)])
 def test_large_file_shows_progress_and_stops_after_the_present_job(cluster, step, is_plan):
     cluster.add_on.jobs = 5
     trace = cluster.run("deploy", Interruption("stop", step), test=is_plan)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from k8s_core.machine.cluster import manifest_proof
 from k8s_core.model.nodes.node_reports import NO_NETWORK
 from k8s_core.model.objects import availability
 
@@ -47,7 +48,9 @@ def test_shortfall(kind, spec, status, text):
     ("status", "message", "is_down"), [("True", "", False), ("Unknown", "", True), ("False", NO_NETWORK, False)]
 )
 def test_node_that_lacks_its_network_excuses_no_pod(status, message, is_down):
-    assert availability.is_down({"status": {"conditions": [{"type": "Ready", "status": status, "message": message}]}}) is is_down
+    assert (
+        manifest_proof.is_down({"status": {"conditions": [{"type": "Ready", "status": status, "message": message}]}}) is is_down
+    )
 
 
 def test_cause_quotes_no_message_for_a_file_from_the_pillar():
