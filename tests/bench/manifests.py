@@ -66,6 +66,7 @@ def main():
         for _ in range(options.runs):
             samples.setdefault("small", []).append(formula(Site(client, minion, root), small))
             samples.setdefault("formula", []).append(formula(Site(client, minion, root), large))
+            samples["small"].append(formula(Site(client, minion, root), small))
             samples.setdefault("kubectl", []).append(peer(Site(client, minion, root), large, kubectl))
     print(f"{'':8}{f'{large} objects':>16}{'kubectl':>10}{'ratio (≤ 1)':>14}{f'{small} objects':>16}{'growth (≤ 12)':>16}")
     for column, row in enumerate(("apply", "plan")):

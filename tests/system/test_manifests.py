@@ -542,6 +542,17 @@ def test_object_is_not_listed_while_another_entry_has_it_or_needs_it(site):
     assert site.run(widget(site.group), "compare")["notes"] == site.run()["notes"] == site.status()["notes"] == []
 
 
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_object_that_is_held_back_in_its_new_file_is_not_listed(site, is_renamed):
+    site.run(workload())
+    site.path.with_name("second.yaml").write_text(CONFIG.format("bad", "{x: 1}") + workload())
+    site.settings = {"manifests": {"second": site.entry | {"source": "salt://second.yaml"}}}
+    site.settings["manifests"] |= {} if is_renamed else {site.name: site.entry}
+    site.run(CONFIG.format("a", "{}"))
+    assert site.reports["second"]["refused"] and "agent" not in str([own["notes"] for own in site.reports.values()])
+    assert site.status()["notes"] == []
+
+
 @pytest.mark.parametrize("modes", [["always"], ["once"], ["always", "once"]])
 def test_objects_of_a_removed_entry_are_listed_unless_it_was_handed_over(site, modes):
     for mode in modes:
@@ -595,7 +606,7 @@ def test_part_of_a_record_fits_into_a_config_map_with_the_longest_names(site):
 
 @pytest.mark.parametrize("task", ["compare", "apply"])
 def test_large_file_shows_progress_stops_between_jobs_and_goes_on(site, monkeypatch, task):
-    monkeypatch.setattr(manifests, "JOB_S", 0)
+    monkeypatch.setattr(manifests, "MAX_JOB_S", 0)
     site.path.write_text(workload() + CONFIG.format("bad", "{x: 1}") + "".join(CONFIG.format(f"c{n}", "{}") for n in range(25)))
     said = []
     ask = functools.partial(site.minion.run, manifests.work, API, site.config, digests={})

@@ -128,5 +128,7 @@ def status(api: Instance, config: Shared) -> FileStatus:
             shortfalls = Judge(catalog).shortfalls(workloads, "pillar" in entries[name])
             unproven[name] = " ".join([f"{own.label} {short.text}." for own, short in shortfalls.items()][:MAX_ERRORS])
         reserved = documents.scoped(documents.reserved(config), catalog.is_cluster_wide) if records else []
-        notes = leftovers(catalog, records, entries, (own.identity for own in reserved))
+        # An entry may have been renamed, and its new record has all objects only when the file is done.
+        is_settled = not unproven and entries.keys() <= records.keys()
+        notes = leftovers(catalog, records, entries if is_settled else records, (own.identity for own in reserved))
     return {"unproven": unproven, "notes": [*notes.values()]}

@@ -11,7 +11,7 @@ import functools
 import hashlib
 import pathlib
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.machine.clients.apiserver import HEADS, Client
 from k8s_core.machine.cluster import manifest_proof, manifest_records, manifest_tasks, namespaces
@@ -34,7 +34,9 @@ from k8s_core.system import deployed, manifest_jobs, salt_minion
 from k8s_core.system.waiting import Deadline
 
 CONNECTIONS = 4
-JOB_S = 10  # how long one job works on objects. Between two jobs, the master shows progress and notices a request to stop
+# How long one job works on objects. Between two jobs, the master shows progress and notices a request to stop. Each job reads all
+# files again, so it works longer where that is slow. Otherwise the time would grow with the square of the objects.
+MIN_JOB_S, MAX_JOB_S, WORK_PER_READING = 10, 30, 15
 
 
 def converge(job: Job, api: Instance, config: ControllerConfig, task: Task, wait_s: float | None = 0) -> dict[str, FileReport]:
@@ -55,6 +57,7 @@ def work(job: Job, api: Instance, config: ControllerConfig, order: Order, digest
 
     ``digests`` has the SHA-256 that each file had when the deploy began. No other content is applied.
     """
+    began = time.monotonic()
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(Client(api, tries=3)) for _ in range(CONNECTIONS)]
         catalog = None if order["task"] == "read" else Catalog(clients[0])
@@ -73,7 +76,8 @@ def work(job: Job, api: Instance, config: ControllerConfig, order: Order, digest
         bookmark, names = order["bookmark"] or outcome.first_bookmark(), [*files]
         start = bisect.bisect_left(manifests, bookmark["position"], key=lambda own: documents.position(own, names))
         runs = manifest_tasks.runs(stored.values())
-        reply["done"] = Pass(clients, catalog, sound, manifests, runs, order, bookmark, Deadline(JOB_S)).run(start)
+        deadline = Deadline(min(max(MIN_JOB_S, WORK_PER_READING * (time.monotonic() - began)), MAX_JOB_S))
+        reply["done"] = Pass(clients, catalog, sound, manifests, runs, order, bookmark, deadline).run(start)
         if reply["done"] < len(manifests):
             bookmark["position"] = documents.position(manifests[reply["done"]], names)
             reply["bookmark"] = bookmark
@@ -82,12 +86,7 @@ def work(job: Job, api: Instance, config: ControllerConfig, order: Order, digest
                 _judge(catalog, file, manifests, order["task"], bookmark)
             if not order["is_retry"]:
                 _list_dropped(catalog, config, stored, manifests, reports)
-        # The record of a file that has become ``once`` says so, too. Otherwise its objects would be listed when its entry goes.
-        for file in (own for own in files.values() if own.name in sound or (own.is_handed_over and own.record.mode == "always")):
-            file.record.mode = file.entry.get("apply", "always")
-            file.report["is_due"] |= file.stored.is_outdated
-            if is_real and not file.save(clients[0]):
-                bookmark["unfinished_files"].append(file.name)
+        _save_records(clients[0], files, sound, bookmark, is_real)
         if any(report["unproven"] for report in reports.values()):
             reply["has_nodes"] = bool(clients[0].call("/api/v1/nodes?limit=1", accept=HEADS).get("items"))
     return reply
@@ -113,11 +112,8 @@ def _read(
     reserved = documents.reserved(config)
     manifests, faults = documents.read_all(entries, contents, reserved, catalog.is_cluster_wide if catalog else documents.unknown)
     for name in entries.keys() & digests.keys():
-        if (
-            isinstance(content := contents[name], bytes)
-            and len(content) <= stream.MAX_BYTES
-            and _digest(content) != digests[name]
-        ):
+        content = contents[name]
+        if isinstance(content, bytes) and len(content) <= stream.MAX_BYTES and _digest(content) != digests[name]:
             faults[name] = f"{files[name].subject} has changed since this deploy began. Deploy again."
     networks = [own for own in manifests if own.installs_network]
     if config["flannel"]["managed"] and "pod-network" not in (ignore := config["rollout"]["ignore"]):
@@ -162,14 +158,27 @@ def _digest(content: bytes) -> str:
 def _update_records(files: Mapping[str, File], manifests: Sequence[Manifest]) -> None:
     """Note in each record what its file has now."""
     declared = grouping.by_key((own.entry, own.identity) for own in manifests)
+    anywhere = {own.identity for own in manifests}
     for name, file in files.items():
-        record, identities = file.record, set(declared.get(name, ()))
-        record.mode, record.is_network = file.entry.get("apply", "always"), file.report["is_network"]
-        for identity, entry in record.entries.items():
+        identities = set(declared.get(name, ()))
+        file.record.mode, file.record.is_network = file.entry.get("apply", "always"), file.report["is_network"]
+        for identity, entry in file.record.entries.items():
             if identity in identities:
                 entry.dropped = False
-            elif not entry.is_history:
-                entry.dropped, entry.unproven = True, False
+            elif not entry.is_history:  # another file may change it, so its digest no longer tells what the cluster has
+                entry.dropped, entry.due, entry.unproven = identity not in anywhere, True, False
+
+
+def _save_records(client: Client, files: Mapping[str, File], sound: Collection[str], bookmark: Bookmark, is_real: bool) -> None:
+    """Store what a job has added to the records. In a preview, only report that there is something to store."""
+    for name, file in files.items():
+        # A file that has become ``once`` is noted, too. Otherwise its objects would be listed when its entry is removed.
+        if has_become_once := file.is_handed_over and file.record.mode == "always":
+            file.record.mode = "once"
+        if name in sound or has_become_once:
+            file.report["is_due"] |= file.stored.is_outdated
+            if is_real and not file.save(client):
+                bookmark["unfinished_files"].append(name)
 
 
 def _judge(catalog: Catalog, file: File, manifests: Sequence[Manifest], task: Task, bookmark: Bookmark) -> None:

@@ -24,14 +24,14 @@ def candidates(
 
     ``names`` are the files in the pillar, and ``declared`` the objects that are known beside the records.
     """
-    gone, active = list[tuple[str, ObjectIdentity]](), set(declared)
+    gone, active = dict[ObjectIdentity, str](), set(declared)
     for name, record in records.items():
         is_removed = name not in names and record.mode == "always"  # what a ``once`` has applied belongs to another tool
         for identity, entry in record.entries.items():
             if entry.is_history:
                 continue
             if entry.dropped or is_removed:
-                gone.append((name, identity))
+                gone.setdefault(identity, name)
             else:
                 active.add(identity)
     needed = {("Namespace", name) for name in (*kinds.OWN_NAMESPACES, *(own.namespace for own in active))}
@@ -40,7 +40,7 @@ def candidates(
     def is_needed(own: ObjectIdentity) -> bool:
         return own in active or (own.kind, own.name) in needed or (own.kind == CRD and own.name.partition(".")[2] in groups)
 
-    return grouping.by_key((name, identity) for name, identity in gone if not is_needed(identity))
+    return grouping.by_key((name, identity) for identity, name in gone.items() if not is_needed(identity))
 
 
 def is_left(present: Mapping[str, Any] | None) -> bool:
