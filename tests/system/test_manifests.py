@@ -324,6 +324,13 @@ def test_pod_that_is_ready_only_until_it_crashes_proves_nothing(with_node, monke
     assert with_node.run()["unproven"] and not any(entry.since for entry in with_node.record.entries.values())
 
 
+def test_refused_workload_is_not_awaited(with_node):
+    with_node.run(workload())
+    with_node.settle(**AVAILABLE["DaemonSet"] | {"numberAvailable": 0})
+    report = with_node.run(workload().replace("image:", "imag:"))
+    assert report["refused"] and not outcome.is_pending(report) and with_node.record.is_unproven
+
+
 def test_change_that_leaves_the_pods_alone_is_not_blamed_for_them(with_node):
     with_node.run(workload())
     with_node.settle()

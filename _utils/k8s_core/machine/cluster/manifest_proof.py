@@ -46,8 +46,9 @@ class Judge:
 
     def prove(self, record: FileRecord, is_secret: bool) -> dict[ObjectIdentity, Unavailability]:
         """Clear the mark of each unproven object that has worked for a while, and return what the others lack."""
-        result, now = self.shortfalls(record.unproven, is_secret), int(time.time())
-        for identity in record.unproven:
+        applied = [own for own in record.unproven if not record.entries[own].due]  # the pass reports the others
+        result, now = self.shortfalls(applied, is_secret), int(time.time())
+        for identity in applied:
             entry = record.entries[identity]
             entry.since = 0 if identity in result else entry.since or now
             if entry.since and (identity.kind == "Job" or abs(now - entry.since) >= SETTLE_S):
