@@ -12,7 +12,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.machine.backup import scheduled
 from k8s_core.machine.clients import etcdctl
-from k8s_core.machine.cluster import dns_server, nodes, policies, probes
+from k8s_core.machine.cluster import dns_server, manifest_proof, nodes, policies, probes
 from k8s_core.machine.etcd import hold
 from k8s_core.machine.generation import adoption, disk, edits
 from k8s_core.machine.operations import leftovers
@@ -63,6 +63,7 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
     dns = pool.submit(contextvars.copy_context().run, probes.dns, api, dns_ip) if api else None
     coredns = pool.submit(contextvars.copy_context().run, dns_server.state, api) if api and cfg["coredns"]["managed"] else None
     restricting = pool.submit(contextvars.copy_context().run, policies.restricted, api) if api else None
+    files = pool.submit(contextvars.copy_context().run, manifest_proof.status, api, cfg) if api else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
         "version": VERSION,
@@ -91,6 +92,8 @@ def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
         report["coredns"] = state
     if (namespaces := _result(restricting, deadline)) is not None:
         report["restricted"] = namespaces
+    if records := _result(files, deadline):
+        report["files"] = records
     # The master reports the unfinished adoption, with its next command.
     previous = [
         name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)
