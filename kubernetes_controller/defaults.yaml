@@ -681,9 +681,9 @@ worker:
         done </dev/null
         result=$(host-local) || { echo "$result"; exit 1; }
         namespace=$(echo "$CNI_ARGS" | sed -n 's/.*K8S_POD_NAMESPACE=\([a-z0-9-]*\).*/\1/p')
+        url="$SERVER/apis/networking.k8s.io/v1/namespaces/$namespace/networkpolicies"
         policies=$(cd /etc/kubernetes && curl -q --fail --silent --max-time 3 --noproxy '*' --globoff --cacert ca.crt \
-          --cert kube-router.crt --key kube-router.key "$SERVER/apis/networking.k8s.io/v1/namespaces/$namespace/networkpolicies") ||
-          policies='"Ingress" "Egress"'
+          --cert kube-router.crt --key kube-router.key "$url") || policies='"Ingress" "Egress"'
         for direction in $(echo "$policies" | grep -oE '"(In|E)gress"' | tr -d '"' | sort -u); do
           for own in $(echo "$result" | grep -oE '"address": *"[0-9a-f.:]+' | sed 's/.*"//'); do
             nft "add element $hold $direction$(family "$own") { $own }" || refuse 'kube-router-guard does not run'
@@ -714,7 +714,9 @@ worker:
             systemctl try-restart --no-block kube-router
           fi
           case $table in
-            *[0-9a-f]' expires'*) release $(echo "$table" | grep -oE '[0-9a-f.:]+ expires' | cut -d' ' -f1 | sort -u); sleep 0.2 ;;
+            *[0-9a-f]' expires'*)
+              release $(echo "$table" | grep -oE '[0-9a-f.:]+ expires' | cut -d' ' -f1 | sort -u)
+              sleep 0.2 ;;
             *) sleep 1 ;;
           esac
         done
@@ -723,7 +725,8 @@ worker:
       prepare() {
         for directory in /opt/cni/bin /usr/lib/cni /usr/libexec/cni; do
           if [ $directory = /opt/cni/bin ] || grep -rqs "^[^#]*$directory" /etc/containerd/config.toml /etc/crio; then
-            install -D -m 0755 "$0" $directory/.kube-router-ipam && mv $directory/.kube-router-ipam $directory/kube-router-ipam || exit
+            install -D -m 0755 "$0" $directory/.kube-router-ipam || exit
+            mv $directory/.kube-router-ipam $directory/kube-router-ipam
           fi
         done
         create_table

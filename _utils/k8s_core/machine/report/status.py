@@ -54,7 +54,7 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 
 def _report(cfg: ControllerConfig, timeout_s: float | None) -> Diagnosis:
-    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(6)
+    components, pool = cfg["components"], concurrent.futures.ThreadPoolExecutor(8)
     api, deadline = components.get(API), None if timeout_s is None else Deadline(timeout_s)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
     listing = pool.submit(contextvars.copy_context().run, nodes.listed, api, probe=True) if api else None
