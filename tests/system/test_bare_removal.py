@@ -25,6 +25,7 @@ def test_removed_workers_keep_no_key_or_password(bare):
         assert "is still a node" in str(cluster.salt("k8s_node.uninstall", target=second.name))
 
         second.kill()
+        cluster.kubectl("wait", "--for=condition=Ready=Unknown", f"node/{second.name}", "--timeout=120s")
         cluster.pillar({"workers": {first.name: None, second.name: None}, "coredns": {"managed": False}})
         output = run(cluster, "deploy", f"remove={first.name},{second.name}", "ignore=plain-mirror,last-worker,drain")
         assert f"If it comes back, delete them: salt {second.name} k8s_node.uninstall" in output

@@ -4,6 +4,7 @@ This module waits until the workloads that a drain has taken pods from are whole
 The debts are in the notes of the drained node, so they outlast any interruption, and hold up the drains of every command.
 """
 
+import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
@@ -174,4 +175,4 @@ class AwaitWorkloads(polling.ClusterWait):
         elif all(debts.ready_elsewhere(own, names) > 1 for own in short.values()):
             advice.append(override(run, "workloads", names))
         namespace = WorkloadKey.parse(next(iter(short))).namespace
-        return f"{' '.join(filter(None, advice))}\n  Next: kubectl get pods --namespace {namespace} -o wide"
+        return f"{' '.join(filter(None, advice))}\n  Next: kubectl get pods --namespace {shlex.quote(namespace)} -o wide"

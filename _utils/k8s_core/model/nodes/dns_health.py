@@ -96,4 +96,5 @@ def crowded_node(state: DnsState, places: DnsPlaces) -> str:
     pods = state["progress"]["pods"].values()
     nodes = {pod["node"] for pod in pods}
     is_settled = state["progress"]["is_complete"] and "good" in state["notes"] and not is_unfinished(state)
-    return nodes.pop() if is_settled and len(pods) > len(nodes) == 1 and {*places["available"]} - nodes else ""
+    is_crowded = len(pods) > 1 and len(nodes) == 1
+    return nodes.pop() if is_settled and is_crowded and {*places["available"]} - nodes else ""
