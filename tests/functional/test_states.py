@@ -668,7 +668,8 @@ def api(node):
                 return {"status": 200, "body": json.dumps({"resources": [{"name": n, "kind": k} for n, k in kinds]})}
             if method == "PATCH":
                 assert content_type == "application/apply-patch+yaml"
-                assert query.removesuffix("&dryRun=All") == "fieldManager=kubernetes-controller-formula&force=true"
+                options = "fieldManager=kubernetes-controller-formula&force=true&fieldValidation=Ignore"
+                assert query.removesuffix("&dryRun=All") == options
                 stored = {**self.convert(yaml.safe_load(body)), "status": {"set": "by the server"}}
                 stored["metadata"] |= {"managedFields": [len(self.asked)]}
                 if query.endswith("&dryRun=All"):

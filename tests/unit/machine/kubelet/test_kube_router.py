@@ -1,7 +1,7 @@
 """A node notices a kube-router that runs, but whose rules are gone or out of date."""
 
 import subprocess
-import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +11,7 @@ from k8s_core.model.nodes.node_health import NO_POLICY_RULES
 from k8s_core.model.util import clock
 from k8s_core.system import run
 
+NOW = 1_800_000_000
 JUMP = '-A FORWARD -m comment --comment "kube-router netpol - TEMCG2JMHZYE7H7T" -j KUBE-ROUTER-FORWARD'
 SYNCED = "-A KUBE-ROUTER-FORWARD -m mark --mark 0x20000/0x20000 -j ACCEPT"
 CHAINS = ["-N KUBE-NWPLCY-COMMON", "-N KUBE-NWPLCY-DEFAULT", "-N KUBE-NWPLCY-QHFGOTFJZFXUJVTH", "-N KUBE-ROUTER-FORWARD"]
@@ -18,7 +19,7 @@ CHAINS = ["-N KUBE-NWPLCY-COMMON", "-N KUBE-NWPLCY-DEFAULT", "-N KUBE-NWPLCY-QHF
 
 def policies(*ages_s):
     """The API lists the metadata of no objects as null."""
-    return {"items": [{"metadata": {"creationTimestamp": clock.timestamp(time.time() - age_s)}} for age_s in ages_s] or None}
+    return {"items": [{"metadata": {"creationTimestamp": clock.timestamp(NOW - age_s)}} for age_s in ages_s] or None}
 
 
 @pytest.mark.parametrize(
@@ -34,7 +35,8 @@ def policies(*ages_s):
         ([JUMP], policies(), (NO_POLICY_RULES, "")),
     ],
 )
-def test_rules_are_compared_with_the_api(node, rules, response, expected):
+def test_rules_are_compared_with_the_api(node, monkeypatch, rules, response, expected):
+    monkeypatch.setattr(kube_router, "time", SimpleNamespace(time=lambda: NOW))
     node.fake(run.program, return_value=subprocess.CompletedProcess([], 0, "\n".join([*CHAINS, *rules, ""]), ""))
     node.fake(registration.get, side_effect=[response])
     assert kube_router.errors({"programs": ["iptables"]}) == expected
