@@ -28,6 +28,11 @@ def of(texts: Mapping[str, str]) -> dict[str, str]:
     return dict(layout.manifest(texts).get(FLANNEL, {}))
 
 
+def backend(texts: Mapping[str, str]) -> str:
+    """Return the backend of a generation that has the formula's flanneld."""
+    return str(json.loads(texts[node_schema.NET_CONF])["Backend"]["Type"])
+
+
 def other_network() -> list[str]:
     """Return the CNI lists of other pod networks, and the bridge if another pod network has left it."""
     lists = [path for ending in ("conf", "conflist", "json") for path in glob.glob(f"{LISTS}/*.{ending}") if path != CNI_LIST]
@@ -63,9 +68,9 @@ def _variables() -> dict[str, str]:
     return dict(re.findall(r"^FLANNEL_(\w+)=(\S+)", files.text(bridge.FLANNEL), re.M))
 
 
-def carries(version: int) -> bool:
-    """Tell whether the running flanneld has a range of this IP version."""
-    return ("NETWORK" if version == 4 else "IPV6_NETWORK") in _variables()
+def versions() -> set[int]:
+    """Return the IP versions of which the running flanneld has a range."""
+    return {6 if ":" in network else 4 for network in filter(None, map(_variables().get, TABLES))}
 
 
 def ip(*arguments: str) -> list[dict[str, Any]]:

@@ -9,7 +9,7 @@ import glob
 import json
 import os
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import suppress
@@ -26,14 +26,14 @@ TABLES = {HOST_PORTS: ("ip cni_hostport", "ip6 cni_hostport"), MASQUERADING: ("i
 ID_CHARS = 12  # of the sandbox's ID, with which a rule's comment ends. A long comment is cut off
 
 
-def error() -> str:
-    """Return which pods have lost which rules; "" if none has."""
-    running, losses = [*sandboxes()], []
+def error(running: Sequence[Mapping[str, Any]]) -> str:
+    """Return which pods of these sandboxes have lost which rules; "" if none has."""
+    losses = []
     for kind in CHAINS:
         if expecting := [sandbox for sandbox in running if kind in _kinds(sandbox)]:
             rules = _rules(kind)
             lost = [sandbox for sandbox in expecting if rules is not None and sandbox["containerId"][:ID_CHARS] not in rules]
-            if names := sorted({pod_of(sandbox) for sandbox in lost if _runs(sandbox)}):
+            if names := sorted({pod_of(sandbox) for sandbox in lost if runs(sandbox)}):
                 losses.append(f"{kind}: {messages.some(names, drain.MAX_PODS)}")
     return f"firewall rules are gone, so these pods have lost {'; and these '.join(losses)}" if losses else ""
 
@@ -41,11 +41,12 @@ def error() -> str:
 def sandboxes() -> Iterator[Mapping[str, Any]]:
     """Yield the runtime's record of each network of a sandbox that runs."""
     for record in map(files.load, glob.glob(f"{RESULTS}/*")):
-        if record.get("containerId") and record.get("ifName") != "lo" and _runs(record):
+        if record.get("containerId") and record.get("ifName") != "lo" and runs(record):
             yield record
 
 
-def _runs(sandbox: Mapping[str, Any]) -> bool:
+def runs(sandbox: Mapping[str, Any]) -> bool:
+    """Tell whether a sandbox still runs."""
     return os.path.isdir(f"{TASKS}/{sandbox['containerId']}")
 
 

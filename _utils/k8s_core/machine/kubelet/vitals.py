@@ -4,7 +4,8 @@ import os
 import re
 import shutil
 import socket
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.machine.kubelet import (
@@ -53,22 +54,26 @@ def boot_id() -> str:
 def checks(facts: Host) -> dict[str, str]:
     """Return an error or "" for each check that a machine makes itself."""
     results = {KUBELET: _unit_error(KUBELET), RUNTIME: _runtime_error(), **node_health.of_host(facts)}
+    sandboxes = [*pod_rules.sandboxes()]
     with suppress(FormulaError):  # a program that lists the rules hangs
-        results[POD_RULES] = pod_rules.error()
-    results |= _of_network(layout.read("live"))
+        results[POD_RULES] = pod_rules.error(sandboxes)
+    results |= _of_network(layout.read("live"), sandboxes)
     unit = processes.of_unit(PROXY)
     has_unit = unit.enabled or unit.pid or os.path.exists(f"{layout.HOME}/live/{PROXY}.service")
     error = (_unit_error(PROXY) or proxy.error(unit.pid)) if has_unit else proxy.error(0)
     return results if error is None else results | {PROXY: error}
 
 
-def _of_network(live: Mapping[str, str]) -> dict[str, str]:
+def _of_network(live: Mapping[str, str], sandboxes: Sequence[Mapping[str, Any]]) -> dict[str, str]:
     """Return the results of the checks of the formula's pod network, as far as this node has it."""
     results = {}
-    if own := flannel.of(live):
-        results[FLANNEL], results[BRIDGE] = _unit_error(FLANNEL) or flannel.error(), links.bridge_error()
-        if own["transport"].startswith("vxlan"):
-            results[FLANNEL] = results[FLANNEL] or links.route_error(layout.manifest(live)["name"])
+    if flannel.of(live):
+        results[FLANNEL] = _unit_error(FLANNEL) or flannel.error()
+        with suppress(ValueError, LookupError, TypeError):  # a generation may have an edited net-conf
+            if not results[FLANNEL] and flannel.backend(live) == "vxlan":
+                results[FLANNEL] = links.route_error(layout.manifest(live)["name"])
+        with suppress(FormulaError):  # the program that lists the routes hangs
+            results[BRIDGE] = links.bridge_error(sandboxes)
     if own := kube_router.of(live):
         results |= {unit: _unit_error(unit) for unit in (ROUTER, ROUTER_GUARD)}
         with suppress(FormulaError):  # a program that lists the rules hangs

@@ -117,4 +117,5 @@ def test_running_pods_that_lost_their_rules_are_named(tmp_path, monkeypatch, plu
     monkeypatch.setattr(pod_rules, "TASKS", str(tmp_path / "tasks"))
     monkeypatch.setattr(pod_rules.shutil, "which", lambda program: program)
     monkeypatch.setattr(pod_rules.run, "program", lambda command: subprocess.CompletedProcess(command, 0, rules))
-    assert [kind for kind in pod_rules.CHAINS if f"{kind}: edge/ingress" in pod_rules.error()] == lost
+    error = pod_rules.error([*pod_rules.sandboxes()])
+    assert [kind for kind in pod_rules.CHAINS if f"{kind}: edge/ingress" in error] == lost
