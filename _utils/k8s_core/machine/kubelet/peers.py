@@ -1,4 +1,4 @@
-"""Ask the API, with the rights of kube-proxy, for pods on other nodes to which this node's pods can send packets."""
+"""Ask the API, with the rights of kube-proxy, for the pods to which the nodes' pods send packets."""
 
 import itertools
 from collections.abc import Iterator
@@ -19,14 +19,22 @@ def service() -> str:
     return str(registration.get("/api/v1/namespaces/default/services/kubernetes")["spec"]["clusterIP"])
 
 
-def following(name: str, is_ipv6: bool) -> list[Peer]:
-    """Return ready pods on the nodes whose names follow this one, so that the nodes check each other in a ring."""
+def targets(name: str, is_ipv6: bool) -> list[Peer]:
+    """
+    Return ready pods on the nodes whose names follow this one, so that the nodes check each other in a ring.
+
+    The pods of this node that the other nodes choose are among them.
+    """
     kind, by_node = "IPv6" if is_ipv6 else "IPv4", dict[str, list[Peer]]()
     for peer in _endpoints(kind):
         by_node.setdefault(peer["node"], []).append(peer)
+
+    def chosen(node: str) -> list[Peer]:
+        return [*_with_own_address(by_node[node])][:MAX_PODS] if node in by_node else []
+
     ring = sorted(by_node.keys() - {name}, key=lambda other: (other < name, other))
-    usable = ([*_with_own_address(by_node[other])][:MAX_PODS] for other in ring[:MAX_LOOKUPS])
-    return [peer for own in itertools.islice(filter(None, usable), MAX_NODES) for peer in own]
+    following = itertools.islice(filter(None, map(chosen, ring[:MAX_LOOKUPS])), MAX_NODES)
+    return [*chosen(name), *itertools.chain.from_iterable(following)]
 
 
 def _endpoints(kind: str) -> Iterator[Peer]:

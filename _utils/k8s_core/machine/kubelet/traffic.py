@@ -4,7 +4,7 @@ import concurrent.futures
 import contextvars
 import functools
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.machine.kubelet import flannel, kube_router, layout, peers, pod_namespaces
@@ -12,14 +12,14 @@ from k8s_core.machine.kubelet.pod_namespaces import RunningPod
 from k8s_core.model.nodes import drain
 from k8s_core.model.nodes.node_health import ENFORCEMENT, LARGE_PACKETS, NAMES, OTHER_FAMILY, POD_TRAFFIC, SERVICES
 from k8s_core.model.nodes.node_reports import Trip
-from k8s_core.model.nodes.traffic import NAME, NO_SUCH_NAME, Peer, TrafficOrder
+from k8s_core.model.nodes.traffic import DEAF_POD, NAME, NO_SUCH_NAME, Peer, TrafficOrder
 from k8s_core.model.util.job import Job
 from k8s_core.system import confined, lookup, observations, packets, run, salt_minion, waiting
 from k8s_core.system.waiting import Deadline
 
 # Each attempt is a new connection, which a Service may pass to another endpoint. A new pod may wait for its network's agent.
 TIMEOUT_S, PATIENCE_S = 0.4, 2  # of the first attempt, and until no further one begins
-LOCAL_S = 0.05  # for a connection that does not leave the pod
+LOCAL_S = 0.05  # for a connection that does not leave the node
 LIMIT_S = 7  # for the running pods, so that an API server that hangs does not make the node seem silent
 HTTPS, DISCARD = 443, 9  # hardly any pod listens on the second
 DNS_NAMESPACE = "kube-system"  # whose policies may keep lookups out
@@ -63,13 +63,22 @@ def of_running_pods(job: Job) -> Callable[[], list[Trip]]:
 
 def _of_running_pods(job: Job) -> list[Trip]:
     pods = sorted(pod_namespaces.running().values(), key=lambda pod: pod.namespace != drain.TEST_NAMESPACE)
-    if not (pods := [pod for pod in pods if pod.namespace and pod.is_plain]):
+    if not pods:
         return []
-    service, senders = peers.service(), dict[str, RunningPod]()
-    for pod in pods:
+    name, service, senders = layout.node_name(job.minion), peers.service(), dict[str, RunningPod]()
+    for pod in (pod for pod in pods if pod.namespace and pod.is_plain):
         if len(senders) < MAX_SENDERS and pod.namespace not in senders and not _has_proxy(pod, service):
             senders[pod.namespace] = pod
-    return _send(job, [*senders.values()], service, peers.following(layout.node_name(job.minion), ":" in service))
+    targets = peers.targets(name, ":" in service)
+    trips = _send(job, [*senders.values()], service, [peer for peer in targets if peer["node"] != name])
+    return [*trips, *_to_deaf_pods(peer for peer in targets if peer["node"] == name)]
+
+
+def _to_deaf_pods(own: Iterable[Peer]) -> Iterator[Trip]:
+    """Yield a trip for each of this node's pods that does not even respond to the node, such as a VM with a firewall."""
+    for pod in own:
+        if error := packets.connection_error(pod["addresses"][0], DISCARD, LOCAL_S, may_be_closed=True):
+            yield _trip(DEAF_POD, "", error, pod)
 
 
 def _has_proxy(pod: RunningPod, service: str) -> bool:

@@ -13,6 +13,7 @@ from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.formats import prometheus
 from k8s_core.model.nodes import node_health
 from k8s_core.model.nodes.node_health import Impact
+from k8s_core.model.nodes.traffic import DEAF_POD
 from k8s_core.model.util.job import Job
 from k8s_core.system import processes
 from k8s_core.system.pki import issue
@@ -72,7 +73,7 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
         is_risk = node_health.CHECKS[check].impact is Impact.RISK
         yield Metric("node_at_risk" if is_risk else "node_healthy", {**labels, "check": check}, bool(error) is is_risk)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])
-    made = trips()
+    made = [trip for trip in trips() if trip["check"] != DEAF_POD]
     if pings := [trip["is_linked"] for trip in made if trip["is_linked"] is not None]:  # which no policy excuses
         yield Metric(
             "node_traffic_passed", {**labels, "check": "ping", "pod_namespace": "", "peer": "", "peer_namespace": ""}, any(pings)

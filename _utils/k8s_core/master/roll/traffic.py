@@ -154,4 +154,5 @@ def add_to_status(inventory: Inventory, restricted: Collection[str], has_dns: bo
     for name, errors in of_running_pods(inventory, trips, restricted).items():
         if entry := inventory[name].api:
             entry["probes"] |= errors
-    return [name for name, own in trips.items() if own and all(traffic.is_excused(trip, restricted) for trip in own)]
+    sent = {name: [trip for trip in own if trip["check"] != traffic.DEAF_POD] for name, own in trips.items()}
+    return [name for name, own in sent.items() if own and all(traffic.is_excused(trip, restricted) for trip in own)]

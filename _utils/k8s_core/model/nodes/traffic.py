@@ -25,6 +25,7 @@ ALL_NAMESPACES = "*"  # among the restricted ones: a policy applies to the whole
 NO_POLICIES = "none"  # in place of a digest of policies
 NAME = "kubernetes.default"  # the short name of the one Service that every cluster has
 NO_SUCH_NAME = "no such name"  # the outcome of a lookup to which a working server has no address
+DEAF_POD = "deaf pod"  # in place of a check: the trip of a node to a pod of its own that does not respond
 BETWEEN_PODS = (POD_TRAFFIC, INBOUND, LARGE_PACKETS, OTHER_FAMILY)
 MAX_ERROR = 300  # characters, as a worker is not trusted
 SUMMARIES = {
@@ -113,12 +114,16 @@ def of_running_pods(trips: Trips, restricted: Collection[str], troubled: Collect
     """
     Return the ``results`` of the user's own pods, for which there is no baseline.
 
-    A failure does not count if a policy may explain it. Nor does it count against a node if the node at the other end is among
-    the ``troubled``, reaches no Service, or is reached by none of several nodes.
+    A failure does not count if a policy may explain it, or if the pod does not respond to its own node either. Nor does it count
+    against a node if the node at the other end is among the ``troubled``, reaches no Service, or is reached by none of several
+    nodes.
     """
-    telling = {
-        name: [trip for trip in own if not is_excused(trip, restricted)] for name, own in by_ping(trips, restricted).items()
-    }
+    deaf = {(name, trip["peer_namespace"]) for name, trip in _each(trips) if trip["check"] == DEAF_POD}
+
+    def is_telling(trip: Trip) -> bool:
+        return not (is_excused(trip, restricted) or (trip["error"] and (trip["peer"], trip["peer_namespace"]) in deaf))
+
+    telling = {name: [*filter(is_telling, own)] for name, own in by_ping(trips, restricted).items()}
     by_node = results(telling)
     senders = collections.Counter(peer for _, peer in {(name, trip["peer"]) for name, trip in _each(telling)})
     unsound = {*troubled} | {
