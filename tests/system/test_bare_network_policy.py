@@ -206,6 +206,8 @@ def test_policy_holds_after_a_power_cut_without_salt(cluster):
 def test_status_names_pods_that_have_lost_the_bridge_and_its_next_command_mends_it(cluster):
     expect(cluster)
     name = next(iter(policies.pods(cluster, "server").values()))["spec"]["nodeName"]
+    shell(cluster, name, "ip route flush dev cni0")
+    assert (name, "PodBridgeBroken") in problems(cluster)
     shell(cluster, name, "ip link delete cni0")
     problem = status(cluster)[0]
     assert (problem["cause"], problem["nodes"]) == ("PodBridgeBroken", [name]), json.dumps(problem)
