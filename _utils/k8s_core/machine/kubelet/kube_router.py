@@ -13,7 +13,7 @@ from k8s_core.machine.kubelet import layout, registration
 from k8s_core.model.config import node_schema
 from k8s_core.model.config.derive import kube_router
 from k8s_core.model.config.node_schema import ROUTER_PAIR
-from k8s_core.model.nodes.node_health import NO_POLICY_RULES
+from k8s_core.model.nodes.node_health import NO_POLICY_RULES, Stuck
 from k8s_core.model.util import clock
 from k8s_core.system import files, run, waiting
 
@@ -54,7 +54,7 @@ def _staleness(chains: int) -> str:
     except (FormulaError, OSError, ValueError):  # other checks report the API
         return ""
     count = sum(time.time() - clock.epoch(policy["metadata"]["creationTimestamp"]) > SYNC_S for policy in listing["items"] or ())
-    return f"kube-router has rules for {chains} of {count} NetworkPolicies" if chains < count else ""
+    return Stuck(f"kube-router has rules for {chains} of {count} NetworkPolicies") if chains < count else ""
 
 
 def new_pod_error(own: Mapping[str, Any], addresses: Sequence[str]) -> str:
@@ -99,8 +99,11 @@ def _restore(program: str, commands: Sequence[str]) -> None:
 
 def _deletion(rules: Sequence[str]) -> list[str]:
     """Return the commands that delete kube-router's chains among these rules, and the jumps to them."""
-    words = [rule.split() for rule in rules]
-    chains = [own[1] for own in words if own[0] == "-N" and CHAIN.fullmatch(own[1])]
-    jumps = [rule for rule, own in zip(rules, words, strict=True) if own[0] == "-A" and CHAIN.fullmatch(own[-1])]
-    jumps = [f"-D{rule[2:]}" for rule in jumps if not CHAIN.fullmatch(rule.split()[1])]
+    chains, jumps = [], []
+    for rule in rules:
+        command, chain, *rest = rule.split()
+        if command == "-N" and CHAIN.fullmatch(chain):
+            chains.append(chain)
+        elif command == "-A" and not CHAIN.fullmatch(chain) and rest and CHAIN.fullmatch(rest[-1]):
+            jumps.append(f"-D{rule[2:]}")
     return [*jumps, *(f"-F {chain}" for chain in chains), *(f"-X {chain}" for chain in chains)]

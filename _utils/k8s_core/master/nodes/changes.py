@@ -86,7 +86,7 @@ def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
     """Return the reasons to restart a kubelet whose files are already as declared."""
     problems = node_health.failures(machine["problems"])
     stuck = [name for name in problems if name == node_schema.KUBELET or name in machine["stuck"]]
-    if units := machine["stopped"] or [name for name in stuck if name != node_health.RUNTIME]:
+    if units := machine["stopped"] or [node_health.CHECKS[name].subject for name in stuck if name != node_health.RUNTIME]:
         return [f"{unit} does not run as installed" for unit in units]
     if machine["unfinished"]:
         return ["an earlier change has not passed its gate"]

@@ -116,6 +116,8 @@ def _with_remedy(node: Node, name: str, finding: Finding) -> Finding:
     if name == FLANNEL and machine["rival_list"]:
         finding = finding._replace(command="salt {node} file.remove {subject}", subject=machine["rival_list"])
         return finding.with_advice("Uninstall what has written that file.")
+    if name == node_health.POLICIES and node.target:  # it is not stuck, so the API refuses kube-router
+        return finding._replace(command=causes.DEPLOY).with_advice("A rollout restores its role and its certificate.")
     if name == node_health.POD_RULES and not node.target:
         pods = "kubectl get pods -A --field-selector {subject}"
         return finding._replace(command=pods, subject=f"spec.nodeName={node.name}").with_advice("Recreate these pods.")

@@ -8,7 +8,7 @@ from k8s_core.master.minions import remote
 from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import some
 from k8s_core.model.config.derive.kube_router import KEY
-from k8s_core.model.controllers.causes import Cause, Finding
+from k8s_core.model.controllers.causes import DEPLOY, Cause, Finding
 from k8s_core.model.nodes.inventory import Node
 
 GUIDE = "docs/network-policy.md"
@@ -57,10 +57,12 @@ def name_isolated(run: Run, members: Iterable[Node]) -> Iterator[Step]:
 def findings(run: Run, restricted: Sequence[str]) -> Iterator[Finding]:
     """Yield a finding if policies are not enforced, although the operator has not decided so."""
     if run.config["flannel"]["network_policy"] != "ignore" and (idle := _unenforced(run, restricted)):
-        is_declared = any(node.target and node.target.enforces for node in idle)
-        advice = "The next deploy changes that." if is_declared else f"Set {KEY}: enforce. The plan names what that isolates."
         where = f" on {some(node.name for node in idle)}" if _is_enforced(run) else ""
-        yield Finding(Cause.POLICIES_IGNORED, f"The NetworkPolicies in {some(restricted)} protect nothing{where}. {advice}")
+        finding = Finding(Cause.POLICIES_IGNORED, f"The NetworkPolicies in {some(restricted)} protect nothing{where}.")
+        if any(node.target and node.target.enforces for node in idle):
+            yield finding._replace(command=DEPLOY).with_advice("The next deploy changes that.")
+        else:
+            yield finding.with_advice(f"Review them, and set {KEY}: enforce. The plan then names what that isolates.")
 
 
 def notes(run: Run, restricted: Sequence[str]) -> Iterator[str]:

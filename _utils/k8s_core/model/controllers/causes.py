@@ -296,7 +296,7 @@ TABLE = {
     Cause.FLANNEL: Advice("Pods on this node may lose their network:", JOURNAL, NO_PODS),
     Cause.NODE_BRIDGE: Advice("", RunnerCall("reboot {node}", "reboot"), NO_TRAFFIC),
     Cause.ROUTER: Advice("NetworkPolicies may not hold on this node:", JOURNAL, NO_ENFORCEMENT),
-    Cause.POLICIES_IGNORED: Advice("", PLAN, NO_ENFORCEMENT),
+    Cause.POLICIES_IGNORED: Advice("", "kubectl get networkpolicies --all-namespaces", NO_ENFORCEMENT),
     Cause.NODE_TRAFFIC: Advice(
         "", "salt {node} cmd.run 'ip route; nft list ruleset | grep -B 4 -wE \"drop|reject\"'", NO_TRAFFIC
     ),

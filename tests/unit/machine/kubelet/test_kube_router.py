@@ -7,7 +7,7 @@ import pytest
 
 from k8s_core.machine.clients.apiserver import ApiError
 from k8s_core.machine.kubelet import kube_router, registration
-from k8s_core.model.nodes.node_health import NO_POLICY_RULES
+from k8s_core.model.nodes.node_health import NO_POLICY_RULES, Stuck
 from k8s_core.model.util import clock
 from k8s_core.system import run
 
@@ -27,7 +27,7 @@ def policies(*ages_s):
     [
         ([JUMP, SYNCED], policies(), ("", "")),
         ([JUMP, SYNCED], policies(600, 2), ("", "")),
-        ([JUMP, SYNCED], policies(600, 600), ("", "kube-router has rules for 1 of 2 NetworkPolicies")),
+        ([JUMP, SYNCED], policies(600, 600), ("", Stuck("kube-router has rules for 1 of 2 NetworkPolicies"))),
         ([JUMP, SYNCED], ApiError("/", 401, "No"), ("", "kube-router learns of no change, as the API refuses it: No")),
         ([JUMP, SYNCED], ApiError("/", 503, "Later"), ("", "")),
         ([JUMP, SYNCED], TimeoutError(), ("", "")),
@@ -39,4 +39,11 @@ def test_rules_are_compared_with_the_api(node, monkeypatch, rules, response, exp
     monkeypatch.setattr(kube_router, "time", SimpleNamespace(time=lambda: NOW))
     node.fake(run.program, return_value=subprocess.CompletedProcess([], 0, "\n".join([*CHAINS, *rules, ""]), ""))
     node.fake(registration.get, side_effect=[response])
-    assert kube_router.errors({"programs": ["iptables"]}) == expected
+    errors = kube_router.errors({"programs": ["iptables"]})
+    assert (errors, [*map(type, errors)]) == (expected, [*map(type, expected)])
+
+
+def test_only_its_own_chains_and_the_jumps_to_them_are_deleted():
+    others = ["-P FORWARD ACCEPT", "-N KUBE-FORWARD", "-A FORWARD", "-A FORWARD -j KUBE-FORWARD"]
+    rules = [*others, "-N KUBE-ROUTER-FORWARD", JUMP, "-A KUBE-ROUTER-FORWARD -j KUBE-POD-FW-A"]
+    assert kube_router._deletion(rules) == [JUMP.replace("-A", "-D", 1), "-F KUBE-ROUTER-FORWARD", "-X KUBE-ROUTER-FORWARD"]

@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from k8s_core.master.pki import shares
+from k8s_core.model.nodes.node_health import POLICIES
 from k8s_core.model.runs.result import Outcome
-from tests.support.simulated.kubelets import WORKERS, batches, configure, of_kubelets, problems
+from tests.support.simulated.kubelets import WORKERS, batches, configure, of_kubelets, planned, problems
 from tests.support.simulated.simulation import Machine, address
 
 
@@ -57,6 +58,7 @@ def test_policy_without_effect_is_a_problem_until_the_operator_decides(running):
     running.policies = ["shop"]
     (problem,) = problems(running)
     assert (problem["cause"], "flannel:network_policy: enforce" in problem["message"]) == ("NetworkPolicyNotEnforced", True)
+    assert problem["next"] == "kubectl get networkpolicies --all-namespaces"
     deploy(running, "ignore")
     status = running.run("status", test=True).results[-1]
     assert (status.fields["problems"], "NetworkPolicies in shop protect nothing" in status.summary) == ([], True)
@@ -76,6 +78,22 @@ def test_removing_the_key_takes_an_interrupted_change_back(running):
     assert (deploy(running, "enforce").outcome, "w1" in enforcing(running)) == (Outcome.FAILED, True)
     running.machines["w2"].kubelet.fails = False
     assert (deploy(running, "auto").errors, enforcing(running), problems(running)) == ([], [], [])
+
+
+def test_node_that_a_deploy_has_left_out_leads_to_another_deploy(running):
+    running.policies = ["shop"]
+    deploy(running, "enforce", skip=["w2"])
+    (problem,) = (problem for problem in problems(running) if problem["cause"] == "NetworkPolicyNotEnforced")
+    assert ("protect nothing on w2" in problem["message"], problem["next"]) == (True, "salt-run k8s_rollout.deploy")
+
+
+@pytest.mark.parametrize(
+    ("stuck", "command"), [([POLICIES], "salt w2 service.restart kube-router"), ([], "salt-run k8s_rollout.deploy")]
+)
+def test_enforcer_that_lags_or_is_refused_has_a_command_that_cures_it(new, stuck, command):
+    new.machines["w2"].kubelet.facts |= {"problems": {POLICIES: "kube-router lacks policies"}, "stuck": stuck}
+    assert [(problem["cause"], problem["next"]) for problem in problems(new)] == [("KubeRouterFailing", command)]
+    assert planned(new.run("deploy", test=True)) == ([["w2"]] if stuck else [])
 
 
 def test_master_that_has_lost_the_files_of_nodes_does_not_begin_by_default(running):
