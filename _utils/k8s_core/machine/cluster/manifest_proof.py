@@ -14,7 +14,7 @@ from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Instance
 from k8s_core.model.controllers.status import FileStatus
 from k8s_core.model.nodes.node_reports import NO_NETWORK
-from k8s_core.model.objects import availability, documents, dropped, kinds
+from k8s_core.model.objects import availability, documents, dropped, kinds, pod_status
 from k8s_core.model.objects.availability import Unavailability
 from k8s_core.model.objects.kinds import ObjectIdentity
 from k8s_core.model.objects.outcome import MAX_ERRORS
@@ -87,7 +87,7 @@ class Judge:
 
 def is_down(node: Object) -> bool:
     """Tell whether a node has trouble of its own. A missing pod network is none, because a file may be the cause."""
-    ready = availability.condition(node, "Ready")
+    ready = pod_status.condition(node, "Ready")
     return ready.get("status") != "True" and NO_NETWORK not in ready.get("message", "")
 
 

@@ -12,6 +12,7 @@ from k8s_core.model.config.types import Instance
 from k8s_core.model.nodes import displacement, drain, node_gate, node_health, node_reports
 from k8s_core.model.nodes.node_gate import FULL, OF_TEST_POD, ApiReport, SkipCause
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, SANDBOX
+from k8s_core.model.objects import pod_status
 from k8s_core.system import observations, waiting
 
 NAMESPACE = f"/api/v1/namespaces/{drain.TEST_NAMESPACE}"
@@ -151,7 +152,7 @@ def _complete(client: Client, name: str, report: ApiReport, pods: Sequence[Objec
     summary = node_reports.summarize(node) if (node := client.find(f"{NODES}/{name}")) else first
     checks.setdefault(LOGS, "its kubelet does not report")
     if not report["test_pod"] and summary["reports"]:
-        checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
+        checks[LOGS] = _log_error(client, name, next(filter(pod_status.is_ready, pods), None))
     summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
     summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
     keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
@@ -197,7 +198,7 @@ def _checks(client: Client, pod: Object) -> dict[str, str]:
         return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, pod["spec"]["nodeName"], pod)}
     if pod["status"].get("reason", "").startswith("OutOf"):
         raise _Skipped("full", FULL)
-    reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not picked up the pod"
+    reason = pod_status.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not picked up the pod"
     with suppress(ApiError):
         for event in client.items(f"{NAMESPACE}/events", f"involvedObject.uid={pod['metadata']['uid']},type=Warning"):
             reason = reason if event.get("reason") == "MissingClusterDNS" else event.get("message", reason)[:700]

@@ -10,8 +10,9 @@ from k8s_core.machine.cluster.nodes import NODES, TRIES, listed, pods_on
 from k8s_core.model.checks.pods import dependents
 from k8s_core.model.config.types import Instance
 from k8s_core.model.controllers.status import DependentPods
-from k8s_core.model.nodes import displacement, drain, node_gate
+from k8s_core.model.nodes import displacement, drain
 from k8s_core.model.nodes.node_gate import WorkloadReadiness
+from k8s_core.model.objects import pod_status
 from k8s_core.model.util import clock, messages, net
 
 SANDBOX_FAILED = "FailedCreatePodSandBox"
@@ -88,7 +89,7 @@ def without_sandbox(api: Instance) -> dict[str, str]:
 def _lacks_sandbox(pod: Object, event: Object) -> bool:
     if pod["metadata"].get("uid") != event["involvedObject"].get("uid") or not _is_active(pod) or drain.is_test_pod(pod):
         return False
-    condition = node_gate.condition(pod, "PodReadyToStartContainers")
+    condition = pod_status.condition(pod, "PodReadyToStartContainers")
     return condition.get("status") == "False" and time.time() - clock.epoch(condition["lastTransitionTime"]) > SANDBOX_S
 
 

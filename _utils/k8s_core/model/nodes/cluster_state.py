@@ -10,6 +10,7 @@ from k8s_core.model.nodes import debts, displacement, drain, floor, node_gate, n
 from k8s_core.model.nodes.displacement import Constraint
 from k8s_core.model.nodes.drain import LASTING_S, Counts
 from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.objects import pod_status
 from k8s_core.model.util import clock
 
 Object = Mapping[str, Any]
@@ -138,7 +139,7 @@ class ClusterState:
                 self._add(pod, now)
 
     def _add(self, pod: Object, now: float) -> None:
-        spec, status, is_ready = pod["spec"], pod.get("status", {}), node_gate.is_ready(pod)
+        spec, status, is_ready = pod["spec"], pod.get("status", {}), pod_status.is_ready(pod)
         is_service, is_down = not drain.ends_by_itself(pod), floor.is_down(pod, now)
         workload = self._count(pod, is_ready, is_down) if is_service else None
         if drain.is_leaving(pod) or not (node := self.nodes.get(spec.get("nodeName", ""))):
@@ -150,7 +151,7 @@ class ClusterState:
         requested = node.requested.setdefault(spec.get("priority", 0), {})
         for resource, amount in demand.requests:
             requested[resource] = requested.get(resource, 0) + amount
-        since = node_gate.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
+        since = pod_status.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
         node.pods.append(
             PodInfo(
                 key=node_gate.pod_key(pod),
@@ -167,7 +168,7 @@ class ClusterState:
                 has_claims=bool(spec.get("resourceClaims")),
                 has_probes=bool(node_gate.probe_s(pod)),
                 has_crashed=any(container.get("restartCount") for container in status.get("containerStatuses") or ()),
-                error="" if is_ready else node_gate.why_not_ready(pod),
+                error="" if is_ready else pod_status.why_not_ready(pod),
                 unready_s=now - clock.epoch(since) if since and not is_ready else 0,
             )
         )
@@ -235,7 +236,7 @@ def _budget(budget: Object, now: float) -> Budget:
     metadata, status = budget["metadata"], budget.get("status", {})
     allowed, healthy, desired = (status.get(key, 0) for key in ("disruptionsAllowed", "currentHealthy", "desiredHealthy"))
     is_current = status.get("observedGeneration", 0) >= metadata.get("generation", 0)
-    condition = node_gate.condition(budget, "DisruptionAllowed")
+    condition = pod_status.condition(budget, "DisruptionAllowed")
     since = condition.get("lastTransitionTime")
     exhausted_s = now - clock.epoch(since) if since and not allowed else 0
     fault = f"({condition.get('message', '')[:200]})" if condition.get("reason") == "SyncFailed" else "until more pods are ready"

@@ -10,10 +10,11 @@ import functools
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
-from k8s_core.model.nodes import drain, node_gate
+from k8s_core.model.nodes import drain
 from k8s_core.model.nodes.drain import Pod, WorkloadKey
 from k8s_core.model.nodes.node_gate import Baseline
 from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.objects import pod_status
 from k8s_core.model.util import clock
 
 Object = Mapping[str, Any]
@@ -68,7 +69,7 @@ class Shortfall(TypedDict):
 
 def serves(pod: Pod) -> bool:
     """Tell whether a pod counts as ready. One that terminates keeps that condition for a while."""
-    return node_gate.is_ready(pod) and not drain.is_leaving(pod) and not drain.has_ended(pod)
+    return pod_status.is_ready(pod) and not drain.is_leaving(pod) and not drain.has_ended(pod)
 
 
 def pays(pod: Pod, now: float) -> bool:
@@ -88,7 +89,7 @@ def is_owed(pod: Pod) -> bool:
 
 def has_completed(pod: Pod) -> bool:
     """Tell whether a pod has done its task. One that exits in good order at an eviction or a shutdown has the same phase."""
-    is_disturbed = drain.is_leaving(pod) or node_gate.condition(pod, "DisruptionTarget").get("status") == "True"
+    is_disturbed = drain.is_leaving(pod) or pod_status.condition(pod, "DisruptionTarget").get("status") == "True"
     return drain.may_end(pod) and pod.get("status", {}).get("phase") == "Succeeded" and not is_disturbed
 
 
@@ -157,11 +158,11 @@ def cause(pods: Sequence[Pod]) -> str:
     pod = max(unready, key=lambda pod: (not drain.is_leaving(pod), pod["metadata"].get("creationTimestamp", "")))
     name, node = drain.name_of(pod), pod["spec"].get("nodeName")
     if not node:
-        message = node_gate.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
+        message = pod_status.condition(pod, "PodScheduled").get("message", "").partition(" preemption: ")[0]
         return f"{name} is Pending: {message[:500].rstrip('.') or 'it has no node yet'}"
     if drain.is_leaving(pod):
         return f"{name} on {node} is still terminating"
-    reason = node_gate.why_not_ready(pod).rstrip(".")
+    reason = pod_status.why_not_ready(pod).rstrip(".")
     return f"{name} on {node} is not ready" + ("" if reason == "not ready" else f" ({reason})")
 
 
@@ -205,7 +206,7 @@ def _section(owner: Object, name: str) -> Object:
 
 def _refused_since(owner: Object) -> float | None:
     """Return since when a Deployment or a ReplicaSet cannot create pods; None if it can."""
-    failure = node_gate.condition(owner, "ReplicaFailure") if owner.get("apiVersion") == "apps/v1" else {}
+    failure = pod_status.condition(owner, "ReplicaFailure") if owner.get("apiVersion") == "apps/v1" else {}
     return clock.epoch(failure["lastTransitionTime"]) if failure.get("status") == "True" else None
 
 

@@ -3,10 +3,11 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from k8s_core.model.nodes import debts, displacement, drain, node_gate
+from k8s_core.model.nodes import debts, displacement, drain
 from k8s_core.model.nodes.debts import Debt, Wish
 from k8s_core.model.nodes.drain import LASTING_S, Counts, Pod
 from k8s_core.model.nodes.node_reports import NodeObject
+from k8s_core.model.objects import pod_status
 from k8s_core.model.util import clock
 
 CRASHES = 5  # the pauses before so many restarts add up to about LASTING_S
@@ -44,7 +45,7 @@ def unplaced(counts: Counts, pods: Sequence[Pod], now: float) -> list[Pod]:
 
 
 def _is_unschedulable(pod: Pod) -> bool:
-    return node_gate.condition(pod, "PodScheduled").get("reason") == "Unschedulable" and not pod["status"].get(
+    return pod_status.condition(pod, "PodScheduled").get("reason") == "Unschedulable" and not pod["status"].get(
         "nominatedNodeName"
     )
 
@@ -87,8 +88,8 @@ def is_down(pod: Pod, now: float) -> bool:
     for container in pod.get("status", {}).get("containerStatuses") or ():
         if container["state"].get("waiting", {}).get("reason") == "CrashLoopBackOff" and container["restartCount"] >= CRASHES:
             return True
-    if node_gate.is_ready(pod):
+    if pod_status.is_ready(pod):
         since = pod["metadata"].get("deletionTimestamp")
     else:
-        since = node_gate.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
+        since = pod_status.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
     return bool(since) and now - clock.epoch(since) > LASTING_S

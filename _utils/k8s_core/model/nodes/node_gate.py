@@ -8,6 +8,7 @@ from k8s_core.model.nodes import check, drain, node_health
 from k8s_core.model.nodes.check import Failed, NotChecked, Passed, Results
 from k8s_core.model.nodes.node_health import CHECKS, NEW_POD, OF_TRAFFIC, READY, SANDBOX, Impact
 from k8s_core.model.nodes.node_reports import NodeObject, Vitals
+from k8s_core.model.objects import pod_status
 from k8s_core.model.util import clock, messages
 
 OF_TEST_POD = (SANDBOX, NEW_POD)
@@ -19,6 +20,7 @@ SkipCause = Literal["full", "refused", "unfit"]  # the last: the node is not Rea
 BLAMELESS = (None, "DeadlineExceeded", "Evicted", "Preempting")
 CRASH_LOOP_S = 600  # a kubelet forgets a container's crashes after this time
 MAX_PODS = 5  # in a message
+condition, is_ready, why_not_ready = pod_status.condition, pod_status.is_ready, pod_status.why_not_ready  # for dns_pods
 
 
 class Pod(TypedDict):
@@ -129,27 +131,12 @@ def pod_key(pod: drain.Pod) -> str:
     return drain.name_of(pod) if drain.MIRROR in pod["metadata"].get("annotations", {}) else str(pod["metadata"]["uid"])
 
 
-def is_ready(pod: drain.Pod) -> bool:
-    return condition(pod, "Ready").get("status") == "True"
-
-
-def condition(pod: drain.Pod, kind: str) -> Mapping[str, str]:
-    return next((entry for entry in pod.get("status", {}).get("conditions") or () if entry["type"] == kind), {})
-
-
-def why_not_ready(pod: drain.Pod) -> str:
-    status = pod.get("status", {})
-    states = [state for container in status.get("containerStatuses") or () for state in container["state"].values()]
-    cause: Mapping[str, str] = next((state for state in (status, *states) if state.get("reason")), {})
-    return ": ".join(filter(None, [cause.get("reason"), cause.get("message", "")[:300]])) or "not ready"
-
-
 def summarize(pod: drain.Pod, now: float) -> Pod | None:
     """Return what the gate needs to know about a pod; None for a test pod, or a pod that ends through no fault of the node."""
     status = pod.get("status", {})
     is_killed = status.get("phase") == "Failed" and status.get("reason") not in BLAMELESS
     # A pod that runs to completion is no longer ready once one container has finished, and its failure is its own.
-    is_ending = drain.has_ended(pod) or (drain.may_end(pod) and not is_ready(pod))
+    is_ending = drain.has_ended(pod) or (drain.may_end(pod) and not pod_status.is_ready(pod))
     if drain.is_test_pod(pod) or (not is_killed and (is_ending or pod["metadata"].get("deletionTimestamp"))):
         return None
     containers = status.get("containerStatuses") or ()
@@ -158,7 +145,7 @@ def summarize(pod: drain.Pod, now: float) -> Pod | None:
         "workload": drain.workload_of(pod),
         "stays": drain.stays(pod),
         "containers": [container.get("containerID", "")[-12:] for container in containers],
-        "error": "" if is_ready(pod) and not is_killed else why_not_ready(pod),
+        "error": "" if pod_status.is_ready(pod) and not is_killed else pod_status.why_not_ready(pod),
         "is_crashing": any(_has_crashed(container.get("lastState", {}).get("terminated"), now) for container in containers),
         "is_killed": is_killed,
         "probe_s": probe_s(pod),

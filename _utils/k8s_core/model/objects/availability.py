@@ -4,10 +4,11 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.objects import pod_status
+from k8s_core.model.objects.pod_status import condition
 from k8s_core.model.util import selectors
 
 Object = Mapping[str, Any]
-MAX_MESSAGE = 200
 
 
 class Unavailability(NamedTuple):
@@ -26,7 +27,7 @@ def shortfall(workload: Object) -> Unavailability | None:
     if kind == "Pod":
         if status.get("phase") == "Failed":
             return Unavailability("has failed", is_final=True)
-        return None if status.get("phase") == "Succeeded" or is_ready(workload) else Unavailability("is not ready")
+        return None if status.get("phase") == "Succeeded" or _serves(workload) else Unavailability("is not ready")
     if kind == "APIService":
         return None if condition(workload, "Available").get("status") == "True" else Unavailability("is not available")
     if kind == "CronJob" or spec.get("paused"):
@@ -76,38 +77,28 @@ def lacks_only(daemon_set: Object, pods: Sequence[Object], down: Collection[str]
     others = [pod for pod in pods if pod["spec"].get("nodeName") not in down]
     needed = max(wanted - len({pod["spec"].get("nodeName") for pod in pods}.intersection(down)), 1)
     is_seen = daemon_set.get("status", {}).get("observedGeneration") == daemon_set["metadata"]["generation"]
-    return is_seen and min(updated, available, len(others)) >= needed and all(map(is_ready, others))
+    return is_seen and min(updated, available, len(others)) >= needed and all(map(_serves, others))
 
 
-def is_ready(pod: Object) -> bool:
-    return condition(pod, "Ready").get("status") == "True" and "deletionTimestamp" not in pod["metadata"]
+def _serves(pod: Object) -> bool:
+    return pod_status.is_ready(pod) and "deletionTimestamp" not in pod["metadata"]
 
 
 def cause(workload: Object, pods: Sequence[Object], down: Collection[str], is_secret: bool) -> str:
     """Return why a workload is not available; "" if nothing tells. Messages may quote the file, so a secret one gets none."""
-
-    def described(state: Object) -> str:
-        message = "" if is_secret else " ".join(state.get("message", "").split())[:MAX_MESSAGE]
-        return ": ".join(filter(None, [state.get("reason"), message])).rstrip(".")
-
-    unready = [pod for pod in pods if not is_ready(pod) and pod.get("status", {}).get("phase") != "Succeeded"]
+    unready = [pod for pod in pods if not _serves(pod) and pod.get("status", {}).get("phase") != "Succeeded"]
     for pod in sorted(unready, key=lambda pod: (pod["spec"].get("nodeName") in down, "deletionTimestamp" in pod["metadata"])):
-        name, node, status = pod["metadata"]["name"], pod["spec"].get("nodeName"), pod.get("status", {})
+        name, node = pod["metadata"]["name"], pod["spec"].get("nodeName")
         if node in down:
             return f"its pod {name} is on {node}, which is not Ready. Repair or remove that node"
-        containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
-        states = [own["state"].get("waiting") or own["state"].get("terminated") for own in containers if not own.get("ready")]
-        state = next(filter(None, states), {}) if node else condition(pod, "PodScheduled")
-        return f"its pod {name}{f' on {node}' if node else ''}: {described(state) or 'not ready'}"
-    failures = [condition(workload, name) for name in ("ReplicaFailure", "Failed")]
-    return described(next(filter(None, failures), condition(workload, "Available") if workload["kind"] == "APIService" else {}))
+        if node:
+            return f"its pod {name} on {node}: {pod_status.why_not_ready(pod, is_secret)}".rstrip(".")
+        return f"its pod {name}: {pod_status.described(condition(pod, 'PodScheduled'), is_secret) or 'not ready'}".rstrip(".")
+    names = ("Available",) if workload["kind"] == "APIService" else ("ReplicaFailure", "Failed")
+    return pod_status.described(next(filter(None, (condition(workload, name) for name in names)), {}), is_secret).rstrip(".")
 
 
 def selector(workload: Object) -> str:
     """Return the label selector of a workload's pods, as a request takes it."""
     own = workload["spec"].get("selector") or {}
     return selectors.text({"matchLabels": own} if workload["kind"] == "ReplicationController" else own)
-
-
-def condition(document: Object, name: str) -> Object:
-    return next((own for own in document.get("status", {}).get("conditions") or () if own["type"] == name), {})

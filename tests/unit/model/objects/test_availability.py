@@ -4,7 +4,7 @@ import pytest
 
 from k8s_core.machine.cluster import manifest_proof
 from k8s_core.model.nodes.node_reports import NO_NETWORK
-from k8s_core.model.objects import availability
+from k8s_core.model.objects import availability, pod_status
 
 AVAILABLE = [{"type": "Available", "status": "True"}]
 PARTITION, ON_DELETE = {"updateStrategy": {"rollingUpdate": {"partition": 1}}}, {"updateStrategy": {"type": "OnDelete"}}
@@ -57,3 +57,10 @@ def test_cause_quotes_no_message_for_a_file_from_the_pillar():
     state = {"waiting": {"reason": "RunContainerError", "message": "exec: hunter2"}}
     pod = {"metadata": {"name": "a"}, "spec": {"nodeName": "w1"}, "status": {"containerStatuses": [{"state": state}]}}
     assert availability.cause({}, [pod], (), is_secret=True) == "its pod a on w1: RunContainerError"
+
+
+def test_failing_init_container_is_the_reason_that_a_pod_is_not_ready():
+    done = {"ready": True, "state": {"terminated": {"reason": "Completed"}}}
+    failing, waiting = ({"state": {"waiting": {"reason": reason}}} for reason in ("CrashLoopBackOff", "PodInitializing"))
+    pod = {"status": {"initContainerStatuses": [done, failing], "containerStatuses": [waiting]}}
+    assert pod_status.why_not_ready(pod) == "CrashLoopBackOff"
