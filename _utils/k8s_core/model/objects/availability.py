@@ -9,6 +9,7 @@ from k8s_core.model.objects.pod_status import condition
 from k8s_core.model.util import selectors
 
 Object = Mapping[str, Any]
+REVISION = "controller-revision-hash"
 
 
 class Unavailability(NamedTuple):
@@ -75,9 +76,14 @@ def lacks_only(daemon_set: Object, pods: Sequence[Object], down: Collection[str]
     """Tell whether a DaemonSet is updated and available on all of its nodes but those that are ``down``."""
     wanted, updated, available = _counts(daemon_set)
     others = [pod for pod in pods if pod["spec"].get("nodeName") not in down]
-    needed = max(wanted - len({pod["spec"].get("nodeName") for pod in pods}.intersection(down)), 1)
-    is_seen = daemon_set.get("status", {}).get("observedGeneration") == daemon_set["metadata"]["generation"]
-    return is_seen and min(updated, available, len(others)) >= needed and all(map(_serves, others))
+    status, on_down = daemon_set.get("status", {}), {pod["spec"].get("nodeName") for pod in pods}.intersection(down)
+    # A pod that does not tolerate the taint of a node that is down counts as misscheduled, and is not among the wanted ones.
+    needed = max(wanted - max(len(on_down) - status.get("numberMisscheduled", 0), 0), 1)
+    # The count of updated pods includes those on nodes that are down.
+    revisions = {value_at(pod, "metadata", "labels", REVISION) for pod in others}
+    is_seen = status.get("observedGeneration") == daemon_set["metadata"]["generation"]
+    is_uniform = updated >= wanted or len(revisions) == 1
+    return is_seen and is_uniform and min(updated, available, len(others)) >= needed and all(map(_serves, others))
 
 
 def _serves(pod: Object) -> bool:

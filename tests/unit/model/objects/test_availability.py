@@ -64,3 +64,26 @@ def test_failing_init_container_is_the_reason_that_a_pod_is_not_ready():
     failing, waiting = ({"state": {"waiting": {"reason": reason}}} for reason in ("CrashLoopBackOff", "PodInitializing"))
     pod = {"status": {"initContainerStatuses": [done, failing], "containerStatuses": [waiting]}}
     assert pod_status.why_not_ready(pod) == "CrashLoopBackOff"
+
+
+@pytest.mark.parametrize(
+    ("revisions", "wanted", "misscheduled", "updated", "is_excused"),
+    [
+        ({"w1": "new", "w2": "new", "dead": "old"}, 3, 0, 2, True),
+        ({"w1": "new", "w2": "new", "dead": "new"}, 3, 0, 3, True),
+        ({"w1": "new", "w2": "old", "dead": "new"}, 3, 0, 2, False),
+        ({"w1": "new", "w2": "old", "dead": "old"}, 2, 1, 1, False),
+        ({"w1": "new", "dead": "old"}, 2, 1, 1, False),
+    ],
+    ids=["old pod is down", "new pod is down", "stalled update", "running update", "refused pod"],
+)
+def test_node_that_is_down_excuses_no_pod_of_another_node(revisions, wanted, misscheduled, updated, is_excused):
+    ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+    pods = [
+        {"metadata": {"labels": {availability.REVISION: revision}}, "spec": {"nodeName": node}, "status": ready}
+        for node, revision in revisions.items()
+    ]
+    status = {"desiredNumberScheduled": wanted, "numberMisscheduled": misscheduled, "updatedNumberScheduled": updated}
+    status |= {"numberAvailable": len(pods) - 1, "observedGeneration": 1}
+    daemon_set = {"kind": "DaemonSet", "metadata": {"generation": 1}, "spec": {}, "status": status}
+    assert availability.lacks_only(daemon_set, pods, {"dead"}) is is_excused
