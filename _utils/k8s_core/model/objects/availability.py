@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from k8s_core.model.config.parse.fields import value_at
 from k8s_core.model.objects import pod_status
+from k8s_core.model.objects.documents import HOOK
 from k8s_core.model.objects.pod_status import condition
 from k8s_core.model.util import selectors
 
@@ -26,9 +27,7 @@ def shortfall(workload: Object) -> Unavailability | None:
     if kind == "Job":
         return _of_job(workload)
     if kind == "Pod":
-        if status.get("phase") == "Failed":
-            return Unavailability("has failed", is_final=True)
-        return None if status.get("phase") == "Succeeded" or _serves(workload) else Unavailability("is not ready")
+        return _of_pod(workload)
     if kind == "APIService":
         return None if condition(workload, "Available").get("status") == "True" else Unavailability("is not available")
     if kind == "CronJob" or spec.get("paused"):
@@ -60,6 +59,17 @@ def _counts(workload: Object) -> tuple[int, int, int]:
     if workload["kind"] in ("ReplicaSet", "ReplicationController") or value_at(spec, "updateStrategy", "type") == "OnDelete":
         return wanted, wanted, available
     return wanted, updated + (value_at(spec, "updateStrategy", "rollingUpdate", "partition") or 0), available
+
+
+def _of_pod(pod: Object) -> Unavailability | None:
+    phase = pod.get("status", {}).get("phase")
+    if phase == "Failed":
+        return Unavailability("has failed", is_final=True)
+    if phase == "Succeeded":
+        return None
+    if value_at(pod, "metadata", "annotations", HOOK) and pod["spec"].get("restartPolicy", "Always") != "Always":
+        return Unavailability("has not completed")
+    return None if _serves(pod) else Unavailability("is not ready")
 
 
 def _of_job(job: Object) -> Unavailability | None:

@@ -87,3 +87,12 @@ def test_node_that_is_down_excuses_no_pod_of_another_node(revisions, wanted, mis
     status |= {"numberAvailable": len(pods) - 1, "observedGeneration": 1}
     daemon_set = {"kind": "DaemonSet", "metadata": {"generation": 1}, "spec": {}, "status": status}
     assert availability.lacks_only(daemon_set, pods, {"dead"}) is is_excused
+
+
+@pytest.mark.parametrize(
+    ("policy", "phase", "is_done"), [("Never", "Running", False), ("Never", "Succeeded", True), ("Always", "Running", True)]
+)
+def test_pod_that_is_a_hook_is_done_when_it_has_completed(policy, phase, is_done):
+    pod = {"kind": "Pod", "metadata": {"annotations": {"helm.sh/hook": "post-install"}}, "spec": {"restartPolicy": policy}}
+    pod["status"] = {"phase": phase, "conditions": [{"type": "Ready", "status": "True"}]}
+    assert (availability.shortfall(pod) is None) is is_done
