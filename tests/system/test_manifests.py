@@ -340,6 +340,22 @@ def test_change_that_leaves_the_pods_alone_is_not_blamed_for_them(with_node):
     assert report["changed"] and outcome.errors(report) == []
 
 
+@pytest.mark.parametrize("kind", ["DaemonSet", "Job"])
+def test_workload_that_leaves_its_file_and_returns_is_still_unproven(with_node, kind):
+    site, other = with_node, CONFIG.format("a", "{}")
+    assert site.run(other + workload(kind=kind))["unproven"]
+    assert outcome.errors(site.run(other)) == []
+    assert site.run(other + workload(kind=kind), "check")["is_due"]
+    assert f"{kind} {site.name}/agent" in site.run()["unproven"][0] and site.status()["unproven"][site.name]
+
+
+def test_job_that_has_not_completed_keeps_a_renamed_entry_unproven(with_node):
+    with_node.run(workload(kind="Job"))
+    with_node.settings = {"manifests": {"renamed": with_node.entry}}
+    with_node.run()
+    assert "has not completed" in with_node.reports["renamed"]["unproven"][0]
+
+
 def test_node_that_is_down_for_good_keeps_no_daemon_set_unproven(with_node):
     site = with_node
     site.client.call("/api/v1/nodes", "POST", {"metadata": {"name": "dead"}})

@@ -72,6 +72,8 @@ class Pass:
         file = self.files[manifest.entry]
         if manifest.runs_once and (manifest.identity, manifest.digest) in self.runs:
             entry = file.record.entry(manifest.identity)
+            if not (self.is_preview or self._is_same(manifest)):  # it may have failed in a former file, or in another one
+                entry.unproven = file.record.is_unproven = True
             entry.digest, entry.due = manifest.digest, False
             entry.add_run(manifest.digest)
             return True
@@ -237,8 +239,9 @@ class Pass:
         entry.owned |= change.takes_over
         if manifest.runs_once:
             entry.add_run(manifest.digest)
-        elif former and not former.unproven and change.keeps_generation:
-            entry.unproven = False  # its pods stay as they are
+        # Its pods stay as they are. One that was due may have left the file and returned, and its mark was lost meanwhile.
+        elif former and not (former.unproven or former.due) and change.keeps_generation:
+            entry.unproven = False
 
     def _await_definitions(self, changes: Sequence[ObjectChange]) -> None:
         """Wait until the API serves changed CRDs, without which an operator's pod would exit. The others get an error."""
