@@ -576,6 +576,18 @@ def test_object_that_is_held_back_in_its_new_file_is_not_listed(site, is_renamed
     assert site.status()["notes"] == []
 
 
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_object_that_has_moved_to_an_unreadable_file_is_not_listed(site, is_renamed):
+    kept, moved = CONFIG.format("kept", "{}"), CONFIG.format("moved", "{}")
+    site.run(kept + moved)
+    site.path.with_name("unreadable.yaml").write_text(f"{moved}not: [yaml")
+    site.settings = {"manifests": {"second": site.entry | {"source": "salt://unreadable.yaml"}}}
+    site.settings["manifests"] |= {} if is_renamed else {site.name: site.entry}
+    site.run(kept)
+    assert site.reports["second"]["fault"] and not any(own["notes"] for own in site.reports.values())
+    assert site.status()["notes"] == []
+
+
 @pytest.mark.parametrize("modes", [["always"], ["once"], ["always", "once"]])
 def test_objects_of_a_removed_entry_are_listed_unless_it_was_handed_over(site, modes):
     for mode in modes:

@@ -72,7 +72,9 @@ def work(job: Job, api: Instance, config: ControllerConfig, order: Order, digest
         is_real = order["task"] == "apply"
         for file in sound.values():
             manifest_tasks.collect(catalog, file.record, functools.partial(file.save, clients[0]) if is_real else lambda: False)
-        _update_records(sound, manifests)
+        # A file that cannot be read may have what another one has dropped, or be the new name of a removed entry.
+        are_all_read = not any(report["fault"] for report in reports.values())
+        _update_records(sound, manifests, are_all_read)
         bookmark, names = order["bookmark"] or outcome.first_bookmark(), [*files]
         start = bisect.bisect_left(manifests, bookmark["position"], key=lambda own: documents.position(own, names))
         runs = manifest_tasks.runs(stored.values())
@@ -84,7 +86,7 @@ def work(job: Job, api: Instance, config: ControllerConfig, order: Order, digest
         else:
             for file in sound.values():
                 _judge(catalog, file, manifests, order["task"], bookmark)
-            if not order["is_retry"]:
+            if are_all_read and not order["is_retry"]:
                 _list_dropped(catalog, config, stored, manifests, reports)
         _save_records(clients[0], files, sound, bookmark, is_real)
         if any(report["unproven"] for report in reports.values()):
@@ -155,7 +157,7 @@ def _digest(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def _update_records(files: Mapping[str, File], manifests: Sequence[Manifest]) -> None:
+def _update_records(files: Mapping[str, File], manifests: Sequence[Manifest], are_all_read: bool) -> None:
     """Note in each record what its file has now."""
     declared = grouping.by_key((own.entry, own.identity) for own in manifests)
     anywhere = {own.identity for own in manifests}
@@ -166,7 +168,8 @@ def _update_records(files: Mapping[str, File], manifests: Sequence[Manifest]) ->
             if identity in identities:
                 entry.dropped = False
             elif not entry.is_history:  # another file may change it, so its digest no longer tells what the cluster has
-                entry.dropped, entry.due, entry.unproven = identity not in anywhere, True, False
+                entry.dropped = identity not in anywhere and (are_all_read or entry.dropped)
+                entry.due, entry.unproven = True, False
 
 
 def _save_records(client: Client, files: Mapping[str, File], sound: Collection[str], bookmark: Bookmark, is_real: bool) -> None:
