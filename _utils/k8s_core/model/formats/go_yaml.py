@@ -92,8 +92,9 @@ class _Reader:
     """Builds documents from the parser's events. PyYAML's own rules differ from Go's for ``=``, ``y``, dates and numbers."""
 
     def __init__(self, events: Iterator[Any]) -> None:
-        self._events, self._anchors = events, dict[str, tuple[Any, int]]()
+        self._events, self._anchors = events, dict[str, tuple[Any, int, int]]()  # value, size and depth
         self._size, self._aliased = 0, 0  # about as many characters as the values have in JSON
+        self._deepest = 0  # within the present value
 
     def document(self, first: Any) -> Any:
         self._anchors = {}
@@ -103,7 +104,8 @@ class _Reader:
         if depth > MAX_DEPTH:
             raise _fault(event, TOO_DEEP)
         if isinstance(event, yaml.AliasEvent):
-            return self._alias(event)
+            return self._alias(event, depth)
+        outer, self._deepest = self._deepest, depth
         before, self._size = self._size, self._size + len('"": ')
         if isinstance(event, yaml.ScalarEvent):
             result = _scalar(event)
@@ -113,13 +115,17 @@ class _Reader:
         else:
             result = self._mapping(depth + 1)
         if event.anchor:
-            self._anchors[event.anchor] = result, self._size - before
+            self._anchors[event.anchor] = result, self._size - before, self._deepest - depth
+        self._deepest = max(outer, self._deepest)
         return result
 
-    def _alias(self, event: Any) -> Any:
+    def _alias(self, event: Any, depth: int) -> Any:
         if event.anchor not in self._anchors:
             raise _fault(event, "has an alias without an anchor. Quote a value that begins with *")
-        result, size = self._anchors[event.anchor]
+        result, size, levels = self._anchors[event.anchor]
+        if depth + levels > MAX_DEPTH:
+            raise _fault(event, TOO_DEEP)
+        self._deepest = max(self._deepest, depth + levels)
         self._size, self._aliased = self._size + size, self._aliased + size
         if self._aliased > MAX_ALIASED:
             raise _fault(event, f"the file's aliases stand for more than {MAX_ALIASED // MIB} MiB")

@@ -116,6 +116,12 @@ def test_custom_resource_comes_last_whatever_its_group_and_kind(version, kind):
         (text(rest="a: {{ .Values.s3cret }}"), "line 4: has a key that is no text. If {{ }} is left of a template"),
         (text(rest="a: .inf"), "line 4: has a number that JSON cannot hold"),
         (text(rest="a: " + "[" * 300), "is nested too deeply"),
+        (
+            text(
+                "Secret", rest="a0: &a0 a\n" + "".join(f"a{n + 1}: &a{n + 1} {'{a: ' * 90}*a{n} {'}' * 90}\n" for n in range(20))
+            ),
+            "line 7: is nested too deeply",
+        ),
         (text(rest="a0: &a0 [a]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(60))), "stand for more than"),
         (text(rest="a: s3cret é").encode("latin-1"), ", line 4: is not text in UTF-8."),
         (text(rest="a: s3cret\0"), "line 4: has a control character."),
