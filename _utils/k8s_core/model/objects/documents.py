@@ -215,6 +215,8 @@ def _declared(body: Any, place: str) -> dict[str, Any]:
             )
     if not isinstance(metadata.get("namespace"), (str, type(None))):
         raise FormulaError(f"{place}: metadata.namespace is not a text. Write it in quotes")
+    if metadata.get("namespace") and not re.fullmatch(FORMS["metadata.name"][0], metadata["namespace"]):
+        raise FormulaError(f"{place}: metadata.namespace is not {FORMS['metadata.name'][1]}")
     metadata = {key: value for key, value in metadata.items() if key not in GENERATED and value is not None}
     texts, data = body.get("stringData"), body.get("data") or {}
     if (body["apiVersion"], body["kind"]) == ("v1", "Secret") and isinstance(texts, dict) and isinstance(data, dict):

@@ -131,6 +131,7 @@ def test_custom_resource_comes_last_whatever_its_group_and_kind(version, kind):
         (text(name="../b"), "metadata.name is not a name without /"),
         (text(version="v1?a"), "apiVersion is not a version such as"),
         (text(namespace=1), "metadata.namespace is not a text."),
+        (text(namespace="shop\n"), "metadata.namespace is not a name without /"),
         ("kind: List\nitems: [s3cret]", ", item 1 of document 1 (line 1): expected an object"),
         (text() + text(namespace="default", rest="data: {a: s3cret}"), "ConfigMap default/a is also document 1 (line 1), with"),
     ],
