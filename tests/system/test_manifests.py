@@ -340,6 +340,22 @@ def test_change_that_leaves_the_pods_alone_is_not_blamed_for_them(with_node):
     assert report["changed"] and outcome.errors(report) == []
 
 
+@pytest.mark.parametrize("kind", ["DaemonSet", "Job"])
+def test_workload_that_leaves_its_file_and_returns_is_still_unproven(with_node, kind):
+    site, other = with_node, CONFIG.format("a", "{}")
+    assert site.run(other + workload(kind=kind))["unproven"]
+    assert outcome.errors(site.run(other)) == []
+    assert site.run(other + workload(kind=kind), "check")["is_due"]
+    assert f"{kind} {site.name}/agent" in site.run()["unproven"][0] and site.status()["unproven"][site.name]
+
+
+def test_job_that_has_not_completed_keeps_a_renamed_entry_unproven(with_node):
+    with_node.run(workload(kind="Job"))
+    with_node.settings = {"manifests": {"renamed": with_node.entry}}
+    with_node.run()
+    assert "has not completed" in with_node.reports["renamed"]["unproven"][0]
+
+
 def test_node_that_is_down_for_good_keeps_no_daemon_set_unproven(with_node):
     site = with_node
     site.client.call("/api/v1/nodes", "POST", {"metadata": {"name": "dead"}})
@@ -557,6 +573,18 @@ def test_object_that_is_held_back_in_its_new_file_is_not_listed(site, is_renamed
     site.settings["manifests"] |= {} if is_renamed else {site.name: site.entry}
     site.run(CONFIG.format("a", "{}"))
     assert site.reports["second"]["refused"] and "agent" not in str([own["notes"] for own in site.reports.values()])
+    assert site.status()["notes"] == []
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_object_that_has_moved_to_an_unreadable_file_is_not_listed(site, is_renamed):
+    kept, moved = CONFIG.format("kept", "{}"), CONFIG.format("moved", "{}")
+    site.run(kept + moved)
+    site.path.with_name("unreadable.yaml").write_text(f"{moved}not: [yaml")
+    site.settings = {"manifests": {"second": site.entry | {"source": "salt://unreadable.yaml"}}}
+    site.settings["manifests"] |= {} if is_renamed else {site.name: site.entry}
+    site.run(kept)
+    assert site.reports["second"]["fault"] and not any(own["notes"] for own in site.reports.values())
     assert site.status()["notes"] == []
 
 

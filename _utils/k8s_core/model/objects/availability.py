@@ -4,10 +4,13 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from k8s_core.model.config.parse.fields import value_at
+from k8s_core.model.objects import pod_status
+from k8s_core.model.objects.documents import HOOK
+from k8s_core.model.objects.pod_status import condition
 from k8s_core.model.util import selectors
 
 Object = Mapping[str, Any]
-MAX_MESSAGE = 200
+REVISION = "controller-revision-hash"
 
 
 class Unavailability(NamedTuple):
@@ -24,9 +27,7 @@ def shortfall(workload: Object) -> Unavailability | None:
     if kind == "Job":
         return _of_job(workload)
     if kind == "Pod":
-        if status.get("phase") == "Failed":
-            return Unavailability("has failed", is_final=True)
-        return None if status.get("phase") == "Succeeded" or is_ready(workload) else Unavailability("is not ready")
+        return _of_pod(workload)
     if kind == "APIService":
         return None if condition(workload, "Available").get("status") == "True" else Unavailability("is not available")
     if kind == "CronJob" or spec.get("paused"):
@@ -60,6 +61,17 @@ def _counts(workload: Object) -> tuple[int, int, int]:
     return wanted, updated + (value_at(spec, "updateStrategy", "rollingUpdate", "partition") or 0), available
 
 
+def _of_pod(pod: Object) -> Unavailability | None:
+    phase = pod.get("status", {}).get("phase")
+    if phase == "Failed":
+        return Unavailability("has failed", is_final=True)
+    if phase == "Succeeded":
+        return None
+    if value_at(pod, "metadata", "annotations", HOOK) and pod["spec"].get("restartPolicy", "Always") != "Always":
+        return Unavailability("has not completed")
+    return None if _serves(pod) else Unavailability("is not ready")
+
+
 def _of_job(job: Object) -> Unavailability | None:
     if condition(job, "Failed").get("status") == "True":
         return Unavailability("has failed", is_final=True)
@@ -74,40 +86,35 @@ def lacks_only(daemon_set: Object, pods: Sequence[Object], down: Collection[str]
     """Tell whether a DaemonSet is updated and available on all of its nodes but those that are ``down``."""
     wanted, updated, available = _counts(daemon_set)
     others = [pod for pod in pods if pod["spec"].get("nodeName") not in down]
-    needed = max(wanted - len({pod["spec"].get("nodeName") for pod in pods}.intersection(down)), 1)
-    is_seen = daemon_set.get("status", {}).get("observedGeneration") == daemon_set["metadata"]["generation"]
-    return is_seen and min(updated, available, len(others)) >= needed and all(map(is_ready, others))
+    status, on_down = daemon_set.get("status", {}), {pod["spec"].get("nodeName") for pod in pods}.intersection(down)
+    # A pod that does not tolerate the taint of a node that is down counts as misscheduled, and is not among the wanted ones.
+    needed = max(wanted - max(len(on_down) - status.get("numberMisscheduled", 0), 0), 1)
+    # The count of updated pods includes those on nodes that are down.
+    revisions = {value_at(pod, "metadata", "labels", REVISION) for pod in others}
+    is_seen = status.get("observedGeneration") == daemon_set["metadata"]["generation"]
+    is_uniform = updated >= wanted or len(revisions) == 1
+    return is_seen and is_uniform and min(updated, available, len(others)) >= needed and all(map(_serves, others))
 
 
-def is_ready(pod: Object) -> bool:
-    return condition(pod, "Ready").get("status") == "True" and "deletionTimestamp" not in pod["metadata"]
+def _serves(pod: Object) -> bool:
+    return pod_status.is_ready(pod) and "deletionTimestamp" not in pod["metadata"]
 
 
 def cause(workload: Object, pods: Sequence[Object], down: Collection[str], is_secret: bool) -> str:
     """Return why a workload is not available; "" if nothing tells. Messages may quote the file, so a secret one gets none."""
-
-    def described(state: Object) -> str:
-        message = "" if is_secret else " ".join(state.get("message", "").split())[:MAX_MESSAGE]
-        return ": ".join(filter(None, [state.get("reason"), message])).rstrip(".")
-
-    unready = [pod for pod in pods if not is_ready(pod) and pod.get("status", {}).get("phase") != "Succeeded"]
+    unready = [pod for pod in pods if not _serves(pod) and pod.get("status", {}).get("phase") != "Succeeded"]
     for pod in sorted(unready, key=lambda pod: (pod["spec"].get("nodeName") in down, "deletionTimestamp" in pod["metadata"])):
-        name, node, status = pod["metadata"]["name"], pod["spec"].get("nodeName"), pod.get("status", {})
+        name, node = pod["metadata"]["name"], pod["spec"].get("nodeName")
         if node in down:
             return f"its pod {name} is on {node}, which is not Ready. Repair or remove that node"
-        containers = [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]
-        states = [own["state"].get("waiting") or own["state"].get("terminated") for own in containers if not own.get("ready")]
-        state = next(filter(None, states), {}) if node else condition(pod, "PodScheduled")
-        return f"its pod {name}{f' on {node}' if node else ''}: {described(state) or 'not ready'}"
-    failures = [condition(workload, name) for name in ("ReplicaFailure", "Failed")]
-    return described(next(filter(None, failures), condition(workload, "Available") if workload["kind"] == "APIService" else {}))
+        if node:
+            return f"its pod {name} on {node}: {pod_status.why_not_ready(pod, is_secret)}".rstrip(".")
+        return f"its pod {name}: {pod_status.described(condition(pod, 'PodScheduled'), is_secret) or 'not ready'}".rstrip(".")
+    names = ("Available",) if workload["kind"] == "APIService" else ("ReplicaFailure", "Failed")
+    return pod_status.described(next(filter(None, (condition(workload, name) for name in names)), {}), is_secret).rstrip(".")
 
 
 def selector(workload: Object) -> str:
     """Return the label selector of a workload's pods, as a request takes it."""
     own = workload["spec"].get("selector") or {}
     return selectors.text({"matchLabels": own} if workload["kind"] == "ReplicationController" else own)
-
-
-def condition(document: Object, name: str) -> Object:
-    return next((own for own in document.get("status", {}).get("conditions") or () if own["type"] == name), {})
