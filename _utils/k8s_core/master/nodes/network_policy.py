@@ -32,10 +32,19 @@ def effective(run: Run, restricted: Sequence[str]) -> Sequence[str]:
 
 
 def errors(run: Run) -> Iterator[tuple[str, str]]:
-    """Refuse to begin by default where Flannel runs. A master that has lost the nodes' files takes any cluster for a new one."""
-    if run.config["flannel"]["network_policy"] == "auto" and not _is_enforced(run):
-        for node in (node for node in run.nodes if is_beginning(node) and node.machine and node.machine["transport"]):
-            yield node.name, f"it enforces no NetworkPolicy, and dormant ones may cut traffic. Set {KEY} to enforce or ignore."
+    """
+    Refuse to begin by default in a running cluster.
+
+    The master takes a cluster for a new one if it has lost the nodes' files, or if another pod network has run there. That one
+    may have ignored the policies or enforced them, so neither choice is safe.
+    """
+    if run.config["flannel"]["network_policy"] != "auto" or _is_enforced(run):
+        return
+    beginning = [node for node in run.nodes if is_beginning(node)]
+    has_flannel = any(node.machine["transport"] for node in beginning if node.machine)
+    if beginning and (has_flannel or jobs.ask(run, remote.api.restricted())):
+        for node in beginning:
+            yield node.name, f"NetworkPolicies that were dormant here may cut traffic. Set {KEY} to enforce or ignore ({GUIDE})."
 
 
 def name_isolated(run: Run, members: Iterable[Node]) -> Iterator[Step]:

@@ -102,6 +102,14 @@ def test_master_that_has_lost_the_files_of_nodes_does_not_begin_by_default(runni
     assert ("to enforce or ignore" in running.run("deploy").text, enforcing(running)) == (True, [])
 
 
+def test_policies_from_the_time_of_another_pod_network_take_effect_only_with_the_key(cluster):
+    assert cluster.run("deploy").errors == []
+    cluster.policies = ["shop"]
+    assert ("to enforce or ignore" in deploy(cluster, "auto").text, enforcing(cluster)) == (True, [])
+    trace = deploy(cluster, "enforce")
+    assert (trace.errors, enforcing(cluster), "Deployment shop/web" in trace.text) == ([], [*WORKERS], True)
+
+
 @pytest.mark.parametrize("kind", ["new", "running"])
 def test_policy_hides_no_node_that_is_cut_off(request, kind):
     cluster = request.getfixturevalue(kind)
