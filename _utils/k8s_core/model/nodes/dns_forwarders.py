@@ -10,6 +10,7 @@ import collections
 from collections.abc import Iterable, Mapping
 
 from k8s_core.model.config.derive import coredns
+from k8s_core.model.config.node_schema import RESOLVER
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.nodes import dns_objects
 from k8s_core.model.nodes.dns_change import DnsPlaces, DnsState
@@ -32,6 +33,12 @@ def in_use(state: DnsState) -> list[str] | None:
     """Return the servers of the nodes with which CoreDNS has last passed; None if it did not have them from there."""
     text = state["notes"].get("good", {}).get("metadata", {}).get("annotations", {}).get(dns_objects.INHERITED)
     return None if text is None else text.split()
+
+
+def reads_resolver(state: DnsState) -> bool:
+    """Tell whether the pods that have last passed take their forwarders from resolv.conf. The first block has those."""
+    corefile = state["notes"].get("good", {}).get("metadata", {}).get("annotations", {}).get(dns_objects.COREFILE, "")
+    return RESOLVER in corefile.partition("\n}")[0].split()
 
 
 def choose(cfg: Shared, state: DnsState, resolvers: ByNode) -> list[str] | None:

@@ -42,22 +42,22 @@ def findings(cfg: Shared, state: DnsState, places: DnsPlaces, resolvers: ByNode)
         return [Finding(Cause.DNS_UNFINISHED, UNFINISHED), *of_pods(state, places, is_cured_by_deploy=True)]
     if "good" not in state["notes"]:
         return [*of_pods(state, places, is_cured_by_deploy=True)]
+    # The pods are judged by what they run. After a failed deploy, that is not what the pillar declares.
     former, present = dns_forwarders.in_use(state), dns_forwarders.choose(cfg, state, resolvers)
-    return [*_of_forwarders(cfg, former, present, resolvers), *of_pods(state, places, is_cured_by_deploy=former != present)]
+    if dns_forwarders.reads_resolver(state) and (names := dns_forwarders.unfit(cfg, resolvers)):
+        detail = (
+            f"CoreDNS would exit when it starts on {messages.some(names, MOST_NAMES)}, where resolv.conf names a local cache "
+            f"or no server. A deploy gives it the servers of the other nodes, or those in {KEY}:forwarders."
+        )
+        return [Finding(Cause.DNS_FORWARDERS, detail), *of_pods(state, places, is_cured_by_deploy=True)]
+    return [*_of_forwarders(former, present), *of_pods(state, places, is_cured_by_deploy=former != present)]
 
 
-def _of_forwarders(cfg: Shared, former: list[str] | None, present: list[str] | None, resolvers: ByNode) -> Iterator[Finding]:
+def _of_forwarders(former: list[str] | None, present: list[str] | None) -> Iterator[Finding]:
     """Yield a finding if CoreDNS has none of the nodes' servers. A difference in only some of them shows in the plan."""
-    if present is None:
+    if former is None or present is None:
         return
-    if former is None:
-        if names := dns_forwarders.unfit(cfg, resolvers):
-            detail = (
-                f"CoreDNS would exit when it starts on {messages.some(names, MOST_NAMES)}, where resolv.conf names a local cache "
-                f"or no server. A deploy gives it the servers of the other nodes, or those in {KEY}:forwarders."
-            )
-            yield Finding(Cause.DNS_FORWARDERS, detail)
-    elif not present:
+    if not present:
         yield NO_FORWARDERS
     elif {*former}.isdisjoint(present):
         detail = f"The nodes now use the DNS servers {', '.join(present)}, but CoreDNS asks {', '.join(former) or 'none'}."

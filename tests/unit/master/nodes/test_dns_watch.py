@@ -185,6 +185,21 @@ def test_pods_of_an_earlier_release_are_mended_by_the_printed_command(inherited)
     assert (forward(inherited), problems(inherited)) == ([[GOOD]], [])
 
 
+def test_pods_that_keep_their_declared_forwarders_are_not_said_to_exit_on_a_local_cache(cluster):
+    deploy(cluster, forwarders=[GOOD])
+    cluster.coredns.resolvers = dict.fromkeys(["w1", "w2"], ["127.0.0.1"])
+    cluster.declare(coredns={"forwarders": []})
+    assert "example.com does not resolve" in cluster.run("deploy").errors[0][0]
+    assert (forward(cluster), problems(cluster)) == ([[GOOD]], [])
+
+
+def test_pods_that_still_read_resolv_conf_are_watched_although_forwarders_are_declared(inherited):
+    inherited.declare(coredns={"forwarders": [DEAD]})
+    assert "example.com does not resolve" in inherited.run("deploy").errors[0][0]
+    inherited.coredns.hosts, inherited.coredns.resolvers["w1"] = ["w2", "w2"], ["127.0.0.1"]
+    assert ["would exit when it starts on w1" in problem["message"] for problem in problems(inherited)] == [True]
+
+
 def test_reverse_zone_keeps_the_names_of_services_and_a_text_that_loses_them_is_stopped(cluster):
     deploy(cluster, zones={"10.in-addr.arpa": OTHER})
     assert cluster.coredns.error(SERVICE, "1.0.32.10.in-addr.arpa") == ""
