@@ -199,6 +199,33 @@ groups:
           summary: the cluster's DNS Service has no ready endpoint, so pods cannot resolve names
           run: salt-run k8s_rollout.status
 
+      - alert: WorkersDNSDegraded
+        expr: max without (instance) (kubernetes_controller_coredns_healthy) == 0
+        for: 20m # longer than a change takes
+        labels: {severity: ticket}
+        annotations:
+          summary: "CoreDNS fails the check {{ $labels.check }}"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkersIgnorePolicies
+        expr: >-
+          count without (instance, node) (kubernetes_controller_node_enforces_policies == 0)
+          and on () kubernetes_controller_namespace_restricted
+          and on () kubernetes_controller_network_policy_wanted == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the cluster has NetworkPolicies, but {{ $value }} of its nodes do not enforce them"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkersFileUnproven
+        expr: min without (instance) (kubernetes_controller_file_unproven) == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the file objects:{{ $labels.file }} was applied, but no deploy has seen it work"
+          run: salt-run k8s_rollout.status
+
       - alert: WorkerHealthUnknown
         expr: time() - kubernetes_controller_node_asked_timestamp_seconds > 600
         for: 10m

@@ -169,6 +169,37 @@ tests:
         eval_time: 88m
         exp_samples: [{labels: "{}", value: 1}]
 
+  - name: add-ons that do not work alert once, and a change that ends in time does not
+    interval: 1m
+    input_series:
+      - {series: 'kubernetes_controller_coredns_healthy{instance="a:9100", check="pods"}', values: "0x90"}
+      - {series: 'kubernetes_controller_coredns_healthy{instance="b:9100", check="pods"}', values: "0x90"}
+      - {series: 'kubernetes_controller_coredns_healthy{instance="a:9100", check="last change"}', values: "1x59 0x15 1x15"}
+      - {series: 'kubernetes_controller_file_unproven{instance="a:9100", file="shop"}', values: "1x90"}
+      - {series: 'kubernetes_controller_file_unproven{instance="b:9100", file="shop"}', values: "1x90"}
+      - {series: 'kubernetes_controller_file_unproven{instance="a:9100", file="slow"}', values: "0x39 1x40 0x10"}
+    promql_expr_test:
+      - expr: 'count by (check) (ALERTS{alertname="WorkersDNSDegraded", alertstate="firing"})'
+        eval_time: 74m
+        exp_samples: [{labels: '{check="pods"}', value: 1}]
+      - expr: 'count by (file) (ALERTS{alertname="WorkersFileUnproven", alertstate="firing"})'
+        eval_time: 74m
+        exp_samples: [{labels: '{file="shop"}', value: 1}]
+
+  - name: nodes without kube-router alert only while there are policies that the pillar does not ignore
+    interval: 1m
+    input_series:
+      - {series: 'kubernetes_controller_node_enforces_policies{instance="w1:9100", node="w1"}', values: "0x299 1x100"}
+      - {series: 'kubernetes_controller_node_enforces_policies{instance="w2:9100", node="w2"}', values: "0x299 1x100"}
+      - {series: 'kubernetes_controller_node_enforces_policies{instance="w3:9100", node="w3"}', values: "1x400"}
+      - {series: 'kubernetes_controller_namespace_restricted{instance="a:9100", pod_namespace="bank"}', values: "_x80 1x320"}
+      - {series: 'kubernetes_controller_network_policy_wanted{instance="a:9100"}', values: "1x79 0x79 1x240"}
+    promql_expr_test:
+      - {expr: &ignored 'count(ALERTS{alertname="WorkersIgnorePolicies", alertstate="firing"})', eval_time: 70m, exp_samples: []}
+      - {expr: *ignored, eval_time: 150m, exp_samples: []}
+      - {expr: *ignored, eval_time: 290m, exp_samples: [{labels: "{}", value: 1}]}
+      - {expr: *ignored, eval_time: 390m, exp_samples: []}
+
   - name: lost traffic alerts for the node at fault, unless a policy may explain it
     interval: 1m
     input_series:

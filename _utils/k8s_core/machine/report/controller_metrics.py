@@ -1,7 +1,7 @@
 """Collect the metrics of a controller. They are apart from ``metrics``, so that a worker's jobs need not import its checks."""
 
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -9,7 +9,8 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.machine.backup import records, scheduled
-from k8s_core.machine.cluster import nodes, policies, probes
+from k8s_core.machine.clients.apiserver import Client
+from k8s_core.machine.cluster import dns_server, manifest_records, nodes, policies, probes
 from k8s_core.machine.generation import difference, disk, store
 from k8s_core.machine.operations import leftovers
 from k8s_core.machine.probe import space, vip
@@ -21,8 +22,9 @@ from k8s_core.model.config.parse import placeholders
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, ControllerConfig
 from k8s_core.model.controllers import tasks
-from k8s_core.model.nodes import node_health
+from k8s_core.model.nodes import dns_change, dns_health, node_health
 from k8s_core.model.nodes.node_health import Impact
+from k8s_core.model.nodes.node_reports import NodeObject
 from k8s_core.model.pki import pem
 from k8s_core.model.util.job import Job
 from k8s_core.model.util.units import MIB
@@ -62,7 +64,9 @@ def _collected(job: Job) -> Iterable[Metric]:
             yield from _of_tasks(cfg)
     if API in cfg["components"]:
         with suppress(CommandExecutionError, OSError):  # the check of the API server reports it
-            yield from _of_nodes(cfg)
+            objects = nodes.listed(cfg["components"][API], probe=True)
+            yield from _of_nodes(cfg, objects)
+            yield from of_add_ons(cfg, objects)
     yield from _of_generations(wanted or cfg["components"])
     for component, endings in expiry.expiry(cfg["components"]).items():
         for file, facts in endings.items():
@@ -81,9 +85,8 @@ def _of_leftovers(api: Component) -> Iterable[Metric]:
             yield Metric("certificate_remaining_seconds", {"component": COMPONENT, "file": leftover["path"]}, int(days) * DAY_S)
 
 
-def _of_nodes(cfg: ControllerConfig) -> Iterable[Metric]:
-    api = cfg["components"][API]
-    objects, declared = nodes.listed(api, probe=True), [entry.name for entry in workers.declared(cfg).values()]
+def _of_nodes(cfg: ControllerConfig, objects: dict[str, NodeObject]) -> Iterable[Metric]:
+    api, declared = cfg["components"][API], [entry.name for entry in workers.declared(cfg).values()]
     for name in dict.fromkeys([*declared, *objects]):
         is_fit = name in objects and node_health.impact(node_health.of_object(objects[name])) < Impact.UNFIT
         yield Metric("node_ready", {"node": name}, is_fit)
@@ -95,6 +98,23 @@ def _of_nodes(cfg: ControllerConfig) -> Iterable[Metric]:
         yield Metric("dns_ready_endpoints", {}, service["ready"])
     for namespace in policies.restricted(api):
         yield Metric("namespace_restricted", {"pod_namespace": namespace}, 1)
+
+
+def of_add_ons(cfg: ControllerConfig, objects: Mapping[str, NodeObject]) -> Iterable[Metric]:
+    """Yield what the API shows of CoreDNS and of the files of manifests. Raises FormulaError."""
+    api = cfg["components"][API]
+    if cfg["flannel"]["managed"]:  # only a node knows whether it has kube-router, and only a controller has the pillar
+        yield Metric("network_policy_wanted", {}, cfg["flannel"]["network_policy"] != "ignore")
+    if cfg["coredns"]["managed"]:
+        state = dns_server.state(api)
+        failing = [*dns_health.of_pods(state, dns_change.places(objects, ()), is_cured_by_deploy=False)]
+        yield Metric("coredns_healthy", {"check": "pods"}, not failing)
+        yield Metric("coredns_healthy", {"check": "last change"}, not dns_health.is_unfinished(state))
+    if cfg["manifests"]:
+        with Client(api) as client:
+            stored = manifest_records.load(client)
+        for name in cfg["manifests"]:
+            yield Metric("file_unproven", {"file": name}, name in stored and stored[name].record.is_unproven)
 
 
 def _of_tasks(cfg: ControllerConfig) -> Iterable[Metric]:

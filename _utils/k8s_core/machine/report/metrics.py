@@ -8,7 +8,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.machine.generation import disk
-from k8s_core.machine.kubelet import layout, surroundings, traffic, vitals
+from k8s_core.machine.kubelet import flannel, kube_router, layout, surroundings, traffic, vitals
 from k8s_core.model.config.node_schema import KUBELET
 from k8s_core.model.formats import prometheus
 from k8s_core.model.nodes import node_health
@@ -36,6 +36,10 @@ HELP = {
     "node_ready": "Whether a Node is Ready and may take pods; 0 for a declared node that is not registered.",
     "node_check_passed": "Whether a node passed a check that a controller makes through the API.",
     "dns_ready_endpoints": "How many endpoints of the cluster's DNS Service are ready; missing if there is no such Service.",
+    "coredns_healthy": "Whether the formula's CoreDNS passed a check; k8s_rollout.status says why it did not.",
+    "file_unproven": "Whether a file of manifests was applied, but no deploy has seen all of it work.",
+    "network_policy_wanted": "Whether the formula's pod network should enforce NetworkPolicies; 0 if the pillar ignores them.",
+    "node_enforces_policies": "Whether a node with the formula's Flannel has kube-router, which enforces NetworkPolicies.",
     "node_sandbox_failing": "Whether pods on a node cannot get a sandbox.",
     "node_healthy": "Whether a check of a node's machine or programs passed; k8s_rollout.status says why it did not.",
     "node_traffic_passed": "Whether a running pod of a node has reached a Service, a name, or a pod on another node.",
@@ -72,6 +76,8 @@ def of_kubelet(job: Job) -> Iterable[Metric]:
         is_risk = node_health.CHECKS[check].impact is Impact.RISK
         yield Metric("node_at_risk" if is_risk else "node_healthy", {**labels, "check": check}, bool(error) is is_risk)
     yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])
+    if flannel.of(good := layout.read("good")):
+        yield Metric("node_enforces_policies", labels, bool(kube_router.of(good)))
     made = trips()
     if pings := [trip["is_linked"] for trip in made if trip["is_linked"] is not None]:  # which no policy excuses
         yield Metric(
