@@ -40,6 +40,10 @@ silent:
   - 'coredns: {managed: true, zones: {corp.test: {text: "rewrite name regex a b answer auto\nforward 10.0.0.0/8 10.1.0.53"}}}'
   - 'coredns: {managed: true, image: "registry.test/coredns:own", zones: {corp.test: {text: "alias"}}}'
   - 'coredns: {managed: true, zones: {corp.test: {hosts: {db.corp.test: 10.8.0.50}}, test: ["dns://10.1.0.53"], 10.in-addr.arpa: 10.1.0.53}}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "template ANY AAAA { rcode NXDOMAIN }\nforward . 10.1.0.53"}}}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "forward . tls://10.3.0.53 { tls_servername dns.test policy sequential }"}}}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "forward Lab.Corp.Test. 10.1.0.53"}, a.test: {text: "forward test 10.1.0.53"}}}'
+  - 'coredns: {managed: true, zones: {corp.test: {text: "rewrite name suffix corp.test corp.example\nforward corp.example 10.1.0.53"}}}'
 notes:
   'workers: {w1: {address: 10.8.0.201, labels: {ssd: yes}}}': "labels:ssd: YAML reads this as true or false"
   'pools: {gpu: {labels: {rack: 01}}}': "labels:rack: YAML reads this as a number"
@@ -180,3 +184,5 @@ errors:
   'coredns: {managed: true, zones: {corp.test: {text: "cache 30 # forward . 10.1.0.53"}}}': "has no plugin that answers"
   'coredns: {managed: true, zones: {corp.test: {text: "forward . 10.1.0.53{\n force_tcp\n}"}}}': "braces that do not match"
   'coredns: {managed: true, zones: {corp.test: {text: "template IN A {\n answer \"x\n}"}}}': "a quote without an end"
+  'coredns: {managed: true, zones: {corp.test: {text: "forward . 10.1.0.53 { except a.corp.test }"}}}': "has the braces of forward on one line"
+  'coredns: {managed: true, zones: {corp.test: {text: "cache 30\nforward crop.test 10.1.0.53"}}}': "forwards only crop.test, which is outside of this zone"

@@ -7,7 +7,7 @@ It judges how the text is divided into plugins. The options of each plugin are l
 import re
 from collections.abc import Iterator
 
-from k8s_core.model.config.grammar.dns_values import is_within
+from k8s_core.model.config.grammar.dns_values import NAME, is_within
 from k8s_core.model.formats import corefile
 from k8s_core.model.formats.corefile import Directive
 from k8s_core.model.util import messages
@@ -26,6 +26,7 @@ ANSWERING = (
 PLUGINS = (*PASSING, *ANSWERING, "import")  # the last is the parser's own
 ALSO_ARGUMENTS = ("any", "auto", "local", "nsid", "on")  # as in `template IN any`, or `rewrite edns0 local`
 FORWARDING = ("forward", "grpc")
+READ_THE_LINE = ("except", "failover", "force_tcp", "health_check", "next", "prefer_udp", "tls")  # options of those
 SERVER = re.compile(r"[0-9.]*[0-9](:[0-9]+)?|[^/]*:[^/]*:[^/]*|\w+://.*|/.*")  # an address, a URL or a file, but no range
 KEEP_LINES = "Write `text: |`, or YAML joins the lines."
 
@@ -38,7 +39,18 @@ def error(zone: str, text: str, is_default_image: bool) -> str:
             return message
     if all(directive.name in PASSING for directive in directives):
         return "has no plugin that answers, so each query would get SERVFAIL. Add one, such as `forward . ADDRESS`."
+    answering = [directive for directive in directives if directive.name not in PASSING]
+    if all(_misses(zone, directive) for directive in answering) and all(own.name != "rewrite" for own in directives):
+        name, origin = answering[0].name, answering[0].arguments[0]
+        return f"forwards only {origin}, which is outside of this zone, so each query would fail. Write `{name} . ADDRESS`."
     return ""
+
+
+def _misses(zone: str, directive: Directive) -> bool:
+    """Tell whether a directive forwards only a domain that shares no name with the zone."""
+    if directive.name not in FORWARDING or not re.fullmatch(NAME, origin := directive.arguments[0]):
+        return False
+    return not (is_within(zone, origin) or is_within(origin, zone))
 
 
 def _of_directive(zone: str, directive: Directive, is_default_image: bool) -> Iterator[str]:
@@ -50,11 +62,20 @@ def _of_directive(zone: str, directive: Directive, is_default_image: bool) -> It
     for word in arguments:
         if word in PLUGINS and word not in (*ALSO_ARGUMENTS, zone):
             yield f"has {name} and {word} on one line, so CoreDNS takes {word} for an argument. {KEEP_LINES}"
-    # Most plugins read an option to the end of its line, with the closing brace. Those of ``forward`` take just one value.
-    if directive.is_one_line and directive.options and not (name in FORWARDING and len(directive.options) == 2):
+    if directive.is_one_line and not _fits_on_one_line(directive):
         yield f"has the braces of {name} on one line, but each option and the last brace need their own. {KEEP_LINES}"
     if name in FORWARDING and (len(arguments) < 2 or SERVER.fullmatch(arguments[0])):
         yield f"{name} takes the names to forward first, and then the servers. For the whole zone, write `{name} . ADDRESS`."
+
+
+def _fits_on_one_line(directive: Directive) -> bool:
+    """Tell whether each option takes just one value. Most read to the end of their line, and so take the closing brace, too."""
+    names = {token.text for token in directive.options[::2]}
+    if len(directive.options) % 2:
+        return False
+    if directive.name in FORWARDING:
+        return names.isdisjoint(READ_THE_LINE)
+    return names <= ({"rcode"} if directive.name == "template" else set())
 
 
 def _is_whole_block(zone: str, directive: Directive) -> bool:
