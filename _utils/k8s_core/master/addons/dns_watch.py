@@ -10,6 +10,7 @@ from k8s_core.master.nodes import jobs
 from k8s_core.master.nodes.wording import override
 from k8s_core.model.config.derive.coredns import KEY
 from k8s_core.model.config.grammar.dns_values import canonical
+from k8s_core.model.config.node_schema import Dns
 from k8s_core.model.controllers.causes import Finding
 from k8s_core.model.controllers.status import Diagnosis
 from k8s_core.model.nodes import dns_change, dns_forwarders, dns_health
@@ -37,10 +38,19 @@ def places(run: Run) -> DnsPlaces:
     return dns_change.places({node.name: node.api for node in run.nodes if node.api}, ())
 
 
+def is_serving(reports: Mapping[str, Diagnosis]) -> bool:
+    """Tell whether the cluster's DNS Service has a ready endpoint."""
+    return bool((dns := _service(reports)) and dns["ready"])
+
+
+def _service(reports: Mapping[str, Diagnosis]) -> Dns | None:
+    return next((report["dns"] for report in reports.values() if "dns" in report), None)
+
+
 def judge(run: Run, reports: Mapping[str, Diagnosis], is_running: bool) -> DnsVerdict:
     """Judge the DNS by the controllers' reports. While a run is under way, no deploy is advised, and its work is no problem."""
     verdict, has_nodes = DnsVerdict(), any(node.is_ready for node in run.nodes)
-    if dns := next((report["dns"] for report in reports.values() if "dns" in report), None):
+    if dns := _service(reports):
         may_deploy = is_managed(run) and not is_running
         verdict.findings += dns_health.of_service(dns, is_expected=may_deploy and has_nodes, is_cured_by_deploy=may_deploy)
         if has_nodes and not dns["name"] and not is_managed(run):
