@@ -149,8 +149,9 @@ groups:
           summary: "{{ $labels.node }}: the check {{ $labels.check }} fails"
           run: salt-run k8s_rollout.status
 
-      # A failure counts only if no network policy may explain it. `*` stands for a policy of the whole cluster. Each failure of
-      # `pod traffic` also speaks against the node at the other end. A DNS server that is down has its own alert.
+      # A failure counts only if no network policy may explain it, and if the pod responds to its own node. `*` stands for a
+      # policy of the whole cluster. Each failure of `pod traffic` also speaks against the node at the other end. A DNS server that
+      # is down has its own alert.
       - alert: WorkerTrafficFails
         expr: >-
           max by (node, check) (
@@ -163,6 +164,7 @@ groups:
             ) unless on (pod_namespace) kubernetes_controller_namespace_restricted
             unless on (peer_namespace)
               label_replace(kubernetes_controller_namespace_restricted, "peer_namespace", "$1", "pod_namespace", "(.*)")
+            unless on (peer, peer_namespace) kubernetes_controller_node_pod_deaf
           ) == 0
           unless on () kubernetes_controller_namespace_restricted{pod_namespace="*"}
           unless on (node, check) kubernetes_controller_node_traffic_passed == 1
@@ -197,6 +199,33 @@ groups:
         labels: {severity: page}
         annotations:
           summary: the cluster's DNS Service has no ready endpoint, so pods cannot resolve names
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkersDNSDegraded
+        expr: max without (instance) (kubernetes_controller_coredns_healthy) == 0
+        for: 20m # longer than a change takes
+        labels: {severity: ticket}
+        annotations:
+          summary: "CoreDNS fails the check {{ $labels.check }}"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkersIgnorePolicies
+        expr: >-
+          count without (instance, node) (kubernetes_controller_node_enforces_policies == 0)
+          and on () kubernetes_controller_namespace_restricted
+          and on () kubernetes_controller_network_policy_wanted == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the cluster has NetworkPolicies, but {{ $value }} of its nodes do not enforce them"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkersFileUnproven
+        expr: min without (instance) (kubernetes_controller_file_unproven) == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the file objects:{{ $labels.file }} was applied, but no deploy has seen it work"
           run: salt-run k8s_rollout.status
 
       - alert: WorkerHealthUnknown

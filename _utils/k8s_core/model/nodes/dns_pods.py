@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import Any, TypedDict
 
-from k8s_core.model.nodes import drain, node_gate
+from k8s_core.model.nodes import drain
+from k8s_core.model.objects import pod_status
 from k8s_core.model.util import clock
 
 HOPELESS = ("ErrImageNeverPull", "ImagePullBackOff", "InvalidImageName", "CreateContainerConfigError")
@@ -39,13 +40,13 @@ def summarize(pod: drain.Pod, now: float) -> DnsPod:
     state = container.get("state", {})
     ending = state.get("terminated") or container.get("lastState", {}).get("terminated") or {}
     if container.get("ready"):
-        error = "" if drain.is_test_pod(pod) or node_gate.is_ready(pod) else "its kubelet does not report it as ready"
+        error = "" if drain.is_test_pod(pod) or pod_status.is_ready(pod) else "its kubelet does not report it as ready"
     elif "running" in state and not _is_crashing(container, ending, now):
         error = "CoreDNS runs, but does not become ready, as when it cannot reach the API"
     elif ending:
         error = _exit(ending)
     else:
-        error = node_gate.condition(pod, "PodScheduled").get("message", "")[:500] or node_gate.why_not_ready(pod)
+        error = pod_status.condition(pod, "PodScheduled").get("message", "")[:500] or pod_status.why_not_ready(pod)
     is_hopeless = drain.has_ended(pod) or state.get("waiting", {}).get("reason") in HOPELESS
     is_crashing, fault = _is_crashing(container, ending, now), ""
     if is_crashing:
@@ -81,7 +82,7 @@ def _is_crashing(container: Mapping[str, Any], ending: Mapping[str, Any], now: f
 
 def _is_overdue(pod: drain.Pod, state: Mapping[str, Any], now: float) -> bool:
     """Tell whether a pod has had its time to become ready. That begins anew when its node comes back and starts it."""
-    since = node_gate.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
+    since = pod_status.condition(pod, "Ready").get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
     return now - clock.epoch(max(since, state.get("running", {}).get("startedAt", ""))) > START_S
 
 

@@ -20,7 +20,6 @@ SkipCause = Literal["full", "refused", "unfit"]  # the last: the node is not Rea
 BLAMELESS = (None, "DeadlineExceeded", "Evicted", "Preempting")
 CRASH_LOOP_S = 600  # a kubelet forgets a container's crashes after this time
 MAX_PODS = 5  # in a message
-condition, is_ready, why_not_ready = pod_status.condition, pod_status.is_ready, pod_status.why_not_ready  # for dns_pods
 
 
 class Pod(TypedDict):
