@@ -20,13 +20,13 @@ def main() -> None:
     host.check()
     with ThreadPoolExecutor() as pool:  # the image mostly waits for downloads, while binaries may have to be compiled
         base = pool.submit(image.ensure)
-        for release in (master.RELEASE, PREVIOUS_RELEASE):  # both parts of a release share most of their build
-            binaries.ensure(kubernetes=[release], etcd=[master.ETCD_RELEASE], workers=[release])
-        binaries.ensure(kubeadm=[master.RELEASE])
+        binaries.ensure(kubernetes=[master.RELEASE], etcd=[master.ETCD_RELEASE], workers=[master.RELEASE])
         addons.flanneld()  # after Kubernetes, whose libraries it shares; so does CoreDNS, in the images of pods
         addons.kube_router()
         worker.ensure(base.result())
         if "--long" in sys.argv[1:]:
+            binaries.ensure(kubeadm=[master.RELEASE])
+            binaries.ensure(kubernetes=[PREVIOUS_RELEASE], workers=[PREVIOUS_RELEASE])
             binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD])
             addons.flanneld(addons.PREVIOUS_FLANNEL)
             runtime.ensure()

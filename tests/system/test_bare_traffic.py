@@ -213,11 +213,19 @@ def test_replica_of_coredns_on_a_broken_node_is_no_fault_of_the_other_nodes(clus
         shell(cluster, name, "sysctl -w net.ipv4.ip_forward=1")
 
 
+def test_change_that_harms_a_workload_is_refused(cluster):
+    """This is the short form of the tests in test_bare_impact.py, for CI."""
+    before = cluster.processes()
+    rehearsed = {"rollout": {"rehearsal": {"enabled": True, "window_s": 1}}}
+    cluster.pillar(rehearsed | busy.profiles({"schedulerName": "bin-packing"}))
+    output = run(cluster, "deploy", status=1)
+    assert "Deployment default/web" in output and 'no scheduler takes pods with schedulerName "default-scheduler"' in output
+    assert not cluster.renewed(before)
+
+
 def test_patch_that_takes_a_database_down_reaches_one_node(cluster):
-    """This is the short form of a test in test_bare_workloads.py. It is here because CI has this cluster anyway."""
+    """This is the first half of a test in test_bare_workloads.py, for CI. It leaves the reboot unfinished, so it comes last."""
     cluster.pillar(database.SHORT_WAIT)
     run(cluster, "deploy")
     with database.running(cluster, needs_first=True):
         database.assert_bad_patch_stops_at_the_first_node(cluster)
-        database.assert_corrected_patch_reaches_all(cluster)
-    assert problems(cluster) == set()
