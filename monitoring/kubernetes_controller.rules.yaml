@@ -150,8 +150,8 @@ groups:
           run: salt-run k8s_rollout.status
 
       # A failure counts only if no network policy may explain it, and if the pod responds to its own node. `*` stands for a
-      # policy of the whole cluster. Each failure of `pod traffic` also speaks against the node at the other end. A DNS server that
-      # is down has its own alert.
+      # policy of the whole cluster. Each failure of `pod traffic` also speaks against the node at the other end. A DNS server
+      # that is down has its own alert.
       - alert: WorkerTrafficFails
         expr: >-
           max by (node, check) (
