@@ -149,7 +149,7 @@ def test_change_that_fails_after_its_test_is_undone(cluster, zones):
     assert "not in earnest" in text and "The change was undone." in text and pods(cluster) == before
     cluster.kubectl("delete", "--filename=-", input=POLICY)
     cluster.pillar({"coredns": {"zones": zones}})
-    run(cluster, "plan")
+    assert "No machine would change" in run(cluster, "plan", status=2)  # the failed deploy has recorded its edits
 
 
 def test_scaling_by_others_stays_without_replicas_in_the_pillar(cluster):
