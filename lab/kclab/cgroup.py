@@ -5,6 +5,7 @@ A node's cgroup answers the two questions that a recorded pid cannot answer safe
 has to be killed. Nothing is ever signalled that is not a member.
 """
 
+import contextlib
 import os
 import signal
 import time
@@ -117,6 +118,11 @@ class Cgroup:
                     os.kill(pid, signal.SIGKILL)
                 except ProcessLookupError:
                     continue
+            # With cgroup v1, runc freezes a container for a moment. If runc dies then, no signal ends that container.
+            for directory in self.directories:
+                with contextlib.suppress(OSError):
+                    for file in directory.rglob("freezer.state") if (directory / "freezer.state").exists() else ():
+                        file.write_text("THAWED")
             if time.monotonic() > deadline:
                 raise LabError(f"Processes of {self.name} do not die: {sorted(pids)}.")
             time.sleep(0.01)
