@@ -67,6 +67,13 @@ def test_longest_gap(schedule, hours):
     assert schedules.longest_gap_h(schedule) == hours
 
 
+@pytest.mark.parametrize("zone", ["UTC", "Etc/GMT", "Africa/Accra", "Europe/London", "Asia/Kathmandu", "Etc/GMT+12"])
+def test_systemd_is_understood_in_any_time_zone(zone, monkeypatch):
+    monkeypatch.setenv("TZ", zone)
+    times = calendar.occurrences("Mon 02:00 UTC", clock.epoch("2027-01-01T00:00:00Z"), 2)
+    assert times == [clock.epoch("2027-01-04T02:00:00Z"), clock.epoch("2027-01-11T02:00:00Z")]
+
+
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
 @pytest.mark.parametrize("start", ["2027-01-01T02:30:00Z", "2027-03-26T12:00:00Z", "2027-11-01T00:00:00Z"])
 def test_time_of_day_is_that_of_systemd_and_starts_no_program(zone, start, monkeypatch):

@@ -14,8 +14,8 @@ from k8s_core.model.util import clock
 from k8s_core.system import run
 
 PROGRAM = "systemd-analyze"
-# The second line is printed only where the local zone is another one.
-ELAPSE = re.compile(r"^ *(?:Next elapse|Iter\w*\.? #\d+|\(in UTC\)): \w+ (\S+) (\S+) UTC$", re.M)
+# A line in UTC follows the local time unless the zone equals UTC all year, whatever its name is: Ghana's is GMT.
+ELAPSE = re.compile(r"^ *(?:Next elapse|Iter\w*\.? #\d+)(?:: .*\n *\(in UTC\))?: \w+ (\S+) (\S+) \S+$", re.M)
 TIME_OF_DAY = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
 
 
