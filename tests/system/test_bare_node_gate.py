@@ -13,6 +13,7 @@ from tests.support.nodes.two_workers import (
     WORKERS,
     assert_runs_a_pod,
     deployed,
+    expect,
     kubelet,
     problems,
     run,
@@ -96,8 +97,7 @@ def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
     shell(cluster, "worker-1", "echo damaged >/var/lib/kubelet/cpu_manager_state; systemctl restart kubelet")
     shell(cluster, "worker-2", "nft delete table ip kube-proxy; nft delete table ip flannel-ipv4")
     try:
-        expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing"), ("worker-2", "FlannelDown")}
-        cluster.wait_for("the status", lambda: problems(cluster) == expected)
+        expect(cluster, ("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing"), ("worker-2", "FlannelDown"))
         assert 'check="kube-proxy"} 0' in cluster.salt("k8s_node.metrics", target="worker-2")["worker-2"]
         archive = re.search(r"Wrote (\S+)\. ", run(cluster, "support"))[1]
         assert "checkpoint" in shell(cluster, "salt-master", f"tar -xOf {archive} --wildcards '*/worker-1/kubelet.log'")

@@ -53,7 +53,10 @@ def expect(cluster, *expected):
         latest[:] = status(cluster)
         return {(node, problem["cause"]) for problem in latest for node in problem["nodes"]} == {*expected}
 
-    cluster.wait_for("the status", matches)
+    try:
+        cluster.wait_for("the status", matches)
+    except AssertionError as exc:
+        raise AssertionError(f"expected {expected}, but the status has {latest}") from exc
     return latest
 
 

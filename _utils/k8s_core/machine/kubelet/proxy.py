@@ -16,6 +16,7 @@ from k8s_core.system import files, processes, run
 
 METRICS_PORT, HEALTH_PORT, TIMEOUT_S = 10249, 10256, 3
 SYNCED = re.compile(r'^kubeproxy_sync_proxy_rules_last_timestamp_seconds(?:\{ip_family="(\w+)"\})? [1-9]', re.M)
+TABLES = {"IPv4": f"table ip {PROXY}", "IPv6": f"table ip6 {PROXY}"}
 NFT_FAILS = re.compile(r"^kubeproxy_sync_proxy_rules_nftables_sync_failures_total\S* [1-9]", re.M)
 NFT_ADVICE = ". If this machine's nft cannot read another program's rules, set `mode: iptables` in worker:files:kube-proxy.yaml"
 
@@ -35,7 +36,10 @@ def error(pid: int) -> str | None:
         return _with_log(f"the rules of kube-proxy are out of date{advice}")
     if settings.get("mode") == "nftables":
         with suppress(FormulaError):
-            return "" if PROXY in run.output(run.program(["nft", "list", "tables"], timeout_s=TIMEOUT_S)) else NO_TABLE
+            # It also has a table for the family that the cluster does not use, which says nothing about the other one.
+            listed = run.output(run.program(["nft", "list", "tables"], timeout_s=TIMEOUT_S))
+            present = {family for family, table in TABLES.items() if table in listed.splitlines()}
+            return "" if present and families <= present else NO_TABLE
     return ""
 
 

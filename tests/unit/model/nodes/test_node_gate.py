@@ -1,11 +1,13 @@
 """What the gate and the drain make of pods, of kube-proxy's metrics, and of a node's files."""
 
+import subprocess
+
 import pytest
 
 from k8s_core.machine.kubelet import proxy
 from k8s_core.model.config import node_schema
 from k8s_core.model.formats import toml
-from k8s_core.model.nodes import displacement, drain, node_files, node_gate, node_reports
+from k8s_core.model.nodes import displacement, drain, node_files, node_gate, node_health, node_reports
 from k8s_core.model.nodes.check import Failed, NotChecked, Passed
 from k8s_core.model.nodes.node_health import LOGS, NEW_POD, POD_TRAFFIC, SERVICES
 from k8s_core.model.nodes.verdict import GateVerdict, judge
@@ -203,6 +205,26 @@ def test_kube_proxy_is_judged_by_its_last_sync(monkeypatch, metrics, health, err
     monkeypatch.setattr(proxy, "_get", lambda address, port, path: (health, metrics))
     monkeypatch.setattr(proxy.processes, "last_error", lambda unit: "")
     assert error in proxy.error(1) and bool(proxy.error(1)) is bool(error)
+
+
+@pytest.mark.parametrize(
+    ("ranges", "tables", "is_lost"),
+    [
+        ("10.200.0.0/16", ["ip"], False),
+        ("10.200.0.0/16", ["ip6"], True),
+        ("fd00::/56", ["ip"], True),
+        ("10.200.0.0/16,fd00::/56", ["ip", "ip6"], False),
+        ("10.200.0.0/16,fd00::/56", ["ip"], True),
+        ("", ["ip"], False),
+        ("", [], True),
+    ],
+)
+def test_kube_proxy_needs_a_table_for_each_family_of_the_cluster(monkeypatch, ranges, tables, is_lost):
+    listed = "table ip nat\n" + "".join(f"table {family} kube-proxy\n" for family in tables)
+    monkeypatch.setattr(proxy, "_settings", lambda pid: {"clusterCIDR": ranges, "mode": "nftables"})
+    monkeypatch.setattr(proxy, "_get", lambda address, port, path: (200, SYNCED + SYNCED.replace("IPv4", "IPv6")))
+    monkeypatch.setattr(proxy.run, "program", lambda command, timeout_s: subprocess.CompletedProcess(command, 0, listed, ""))
+    assert proxy.error(1) == (node_health.NO_TABLE if is_lost else "")
 
 
 @pytest.mark.parametrize(
