@@ -23,6 +23,7 @@ from tests.support import interface
 HERE, ROOT = Path(__file__).parent, interface.ROOT
 # 0.1.0 has no core to import.
 RELEASES = interface.releases(since="0.2.0")
+*EARLIER, NEWEST = RELEASES
 KEY, DEFAULTS = "kubernetes_controller", "kubernetes_controller/defaults.yaml"
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 SPELLINGS = {
@@ -75,7 +76,7 @@ def in_tables(root):
             yield str(row["pillar"]), row["pillar"]
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=[*(pytest.param(name, marks=pytest.mark.long) for name in EARLIER), NEWEST])
 def release(request, tmp_path_factory):
     interface.export(RELEASES[request.param]["commit"], directory := tmp_path_factory.mktemp("release"))
     return directory

@@ -2,6 +2,7 @@
 
 import ast
 import collections
+import functools
 import graphlib
 import itertools
 import re
@@ -100,6 +101,7 @@ def imports(tree):
             yield from ((alias.name, []) for alias in node.names)
 
 
+@functools.cache
 def core_imports(path):
     """Return the modules of the core that a file imports, without the package's name."""
     modules = set()
@@ -110,6 +112,7 @@ def core_imports(path):
     return modules
 
 
+@functools.cache
 def identifiers(path):
     return {node.id for node in ast.walk(parse(path)) if isinstance(node, ast.Name)}
 

@@ -43,7 +43,8 @@ SLS = {
     "reaction": {"react": {"runner.state.orchestrate": [{"args": [{"mods": "sync_and_ask"}]}]}},
 }
 
-pytestmark = pytest.mark.xdist_group("freshness")  # one master for all of them
+# Long, because Salt fetches the core file by file in each sync.
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("freshness")]  # one master for all of them
 
 
 class Formula:

@@ -16,7 +16,8 @@ PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
 MINION, CONTROLLERS = "controller-1", "kubernetes_controller.orchestrate.controllers"
 GRAINS = {"enable_fqdns_grains": False, "enable_gpu_grains": False}
 MARKER = "code of the branch prod"
-pytestmark = pytest.mark.xdist_group("gitfs")  # the tests continue from each other, on one master
+# Long, because Salt fetches the core file by file in each sync.
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("gitfs")]  # the tests continue from each other, on one master
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,8 @@ PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
 SLS = "kubernetes_controller.encryption"
 EDITIONS = itertools.count()
 GRAINS = {"enable_fqdns_grains": False, "enable_gpu_grains": False}
-pytestmark = pytest.mark.xdist_group("stale modules")  # one master for all of them
+# Long, because Salt fetches the core file by file in each sync.
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("stale modules")]  # one master for all of them
 
 
 @pytest.fixture(scope="module")

@@ -1,5 +1,5 @@
 """
-Remembers the results of the tests on nodes, and gives their files turns: this is the rota of ``tests/run --long``.
+Remembers the results of the long tests and the scenarios, and gives their files turns: this is the rota of ``tests/run --long``.
 
 A fix does not void a result. Whoever makes it runs the files that it touches, and the summary counts the older results.
 The tests of a file may build on each other, so a file runs as a whole, and has passed only if all of its tests have.

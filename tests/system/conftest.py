@@ -88,7 +88,7 @@ class Progress:
     """
     Prints each test of a lane when it ends, and a failure at once: a run that is cut off never comes to its summary.
 
-    The summary has the duration of each scenario, and the number of tests on nodes that were not run.
+    The summary has the duration of each scenario, and the number of scenarios and long tests that were not run.
     """
 
     def __init__(self, config):
@@ -96,8 +96,10 @@ class Progress:
 
     def pytest_deselected(self, items):
         for item in items:
-            if item.get_closest_marker("system"):
-                self.deselected["long" if item.get_closest_marker("long") else "scenarios"] += 1
+            if item.get_closest_marker("long"):
+                self.deselected["long"] += 1
+            elif item.get_closest_marker("system"):
+                self.deselected["scenarios"] += 1
 
     def pytest_sessionfinish(self):
         if hasattr(self.config, "workeroutput"):

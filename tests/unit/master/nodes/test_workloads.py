@@ -218,9 +218,16 @@ def test_interrupted_drain_costs_no_second_member(cluster, kind, first, second):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("second", [reboot, deploy])
-@pytest.mark.parametrize("first", [reboot, deploy])
-@pytest.mark.parametrize("kind", ["stop", "kill"])
+@pytest.mark.parametrize(
+    ("kind", "first", "second"),
+    [
+        ("kill", reboot, deploy),
+        ("stop", deploy, reboot),
+        pytest.param("stop", reboot, deploy, marks=pytest.mark.long),
+        pytest.param("kill", deploy, reboot, marks=pytest.mark.long),
+        *(pytest.param(kind, same, same, marks=pytest.mark.long) for kind in ("stop", "kill") for same in (reboot, deploy)),
+    ],
+)
 def test_any_command_can_follow_an_interruption_at_any_step(original, tmp_path, kind, first, second):
     """The steps are those of the first two waves. The owner without a wish leaves the floor no way to miss a pod but the debt."""
     start = original.copy(tmp_path / "start")
