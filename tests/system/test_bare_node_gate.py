@@ -26,6 +26,8 @@ from tests.support.nodes.variants import NO_POD_SECURITY, merge
 
 BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
 UNINITIALIZED = "kubernetes-controller/uninitialized"
+# The default. A node with a new range is tried again once its former pods have ended, which the fixture's limit may not allow.
+PATIENT = {"worker": {"ready_timeout_s": 120}}
 
 
 @pytest.fixture(scope="module")
@@ -156,6 +158,7 @@ def test_reboot_stops_at_a_node_that_runs_no_pod(cluster):
 def test_deleted_node_runs_pods_in_its_new_range(cluster):
     former = spec(cluster, "worker-2")["podCIDR"]
     cluster.kubectl("delete", "node", "worker-2")
+    cluster.pillar(PATIENT)
     assert "has another pod range now" in run(cluster, "deploy")
     assert spec(cluster, "worker-2")["podCIDR"] != former
     assert_runs_a_pod(cluster, "worker-2")
@@ -167,7 +170,7 @@ def test_node_that_is_declared_again_stays_tainted_until_it_runs_pods(cluster):
     cluster.pillar(BAD_IMAGE)
     assert f"It keeps the taint {UNINITIALIZED}" in run(cluster, "deploy", status=1)
     assert UNINITIALIZED in str(spec(cluster, "worker-2")["taints"]) and ("worker-2", "NodeUninitialized") in problems(cluster)
-    cluster.pillar()
+    cluster.pillar(PATIENT)
     run(cluster, "deploy")
     assert_runs_a_pod(cluster, "worker-2")
 
@@ -180,7 +183,7 @@ def test_renamed_worker_runs_pods(cluster):
         shell(cluster, "salt-master", f"cd /etc/salt/pki/master/minions; mv {former} {name}")
         shell(cluster, "worker-2", "systemctl start salt-minion")
         cluster.wait_for("the minion", lambda name=name: not cluster.lab.salt(name, "test.ping", check=False).returncode)
-        cluster.pillar({"workers": {former: None, name: "10.8.0.202"}})
+        cluster.pillar({"workers": {former: None, name: "10.8.0.202"}, **PATIENT})
         assert f"Next: salt-run k8s_rollout.deploy remove={former}" in run(cluster, "deploy", status=1)
         assert f"Its machine is {name} now" in run(cluster, "deploy", f"remove={former}")
         assert_runs_a_pod(cluster, name)
