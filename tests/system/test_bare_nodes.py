@@ -258,8 +258,11 @@ def test_blocked_drain_names_pod_and_budget(cluster, service):
     webhook.spread(cluster)
     # A budget that only lacks a pod may recover, so the roll tries the drain. One that never allows an eviction is not tried.
     cluster.kubectl("create", "quota", "two", "--hard=pods=2")
-    cluster.kubectl("patch", "pdb", "web", "--patch", '{"spec": {"minAvailable": null, "maxUnavailable": 1}}')
+    cluster.kubectl("wait", "quota/two", "--for=jsonpath={.status.used.pods}=2", "--timeout=120s")
+    # In this order, because Kubernetes counts for a budget again when it or a pod changes, and not when a Deployment is scaled.
     cluster.kubectl("scale", "deployment/web", "--replicas=3")
+    cluster.kubectl("patch", "pdb", "web", "--patch", '{"spec": {"minAvailable": null, "maxUnavailable": 1}}')
+    cluster.kubectl("wait", "pdb/web", "--for=jsonpath={.status.expectedPods}=3", "--timeout=120s")
     cluster.pillar(older)
     output = run(cluster, "deploy", "skip=controller-*", once(worker={"drain_timeout_s": 8}), status=1)
     for name in WORKERS:
