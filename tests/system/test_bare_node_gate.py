@@ -76,8 +76,7 @@ def test_killed_run_does_not_take_its_damage_for_the_baseline(cluster):
     overrides = json.dumps({"spec": {"nodeName": "worker-1", "terminationGracePeriodSeconds": 0}})
     cluster.kubectl("run", "stuck", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
     try:
-        expected = {("worker-1", "NodeChangeUnverified"), ("worker-1", "PodSandboxFailing")}
-        cluster.wait_for("the status", lambda: problems(cluster) == expected)
+        expect(cluster, ("worker-1", "NodeChangeUnverified"), ("worker-1", "PodSandboxFailing"))
         assert (
             'node_sandbox_failing{node="worker-1"} 1' in cluster.salt("k8s_health.metrics", target="controller-1")["controller-1"]
         )
