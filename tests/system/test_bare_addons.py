@@ -8,6 +8,7 @@ import pytest
 import yaml
 from kclab import worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import addon_programs, webhook
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
@@ -41,7 +42,7 @@ def cluster(manifests, bare_shared, tmp_path_factory):
             node.exec(["ctr", "--namespace=k8s.io", "images", "import", "--digests=false", "-"], stdin=file)
     images.unlink()
     cluster.kubectl("apply", "--filename=-", input=yaml.safe_dump_all(manifests))
-    cluster.kubectl("--namespace=kube-system", "rollout", "status", "deployment/metrics-server", "--timeout=300s")
+    cluster.kubectl("--namespace=kube-system", "rollout", "status", "deployment/metrics-server", f"--timeout={TIMEOUT_S}s")
     yield cluster
     lab.pillar(None)
     lab.remove_kubelets()

@@ -5,6 +5,7 @@ import json
 import pytest
 from kclab.master import PKI, RELEASE
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import foreign, kubeadm
 from tests.support.nodes.foreign import COMPONENTS
 from tests.support.prepare import PREVIOUS_RELEASE
@@ -45,7 +46,7 @@ def assert_issued(cluster, name):
     node.exec(["kubeadm", "reset", "--force"])
     kubeadm.join(node)
     for condition in ("create", "condition=Ready"):
-        cluster.kubectl("wait", f"--for={condition}", "--timeout=120s", f"node/{node.name}")
+        cluster.kubectl("wait", f"--for={condition}", f"--timeout={TIMEOUT_S}s", f"node/{node.name}")
     for server in cluster.nodes:
         whoami = [
             "kubectl",

@@ -6,6 +6,7 @@ import re
 import pytest
 from kclab import master, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import kubeadm
 from tests.support.nodes.foreign_kubelets import SCRIPT, ssh
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED
@@ -28,7 +29,7 @@ def assert_kubelets_work(cluster):
             {"spec": {"nodeName": name, "terminationGracePeriodSeconds": 0, "tolerations": [{"operator": "Exists"}]}}
         )
         kubectl("run", name, f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
-        kubectl("wait", "--for=condition=Ready", "--timeout=120s", f"pod/{name}")
+        kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", f"pod/{name}")
         assert kubectl("exec", name, "--", "hostname").stdout.strip() == name
         kubectl("delete", "pod", name)
     assert "2 of 2 ready" in cluster.run("status", "timeout_s=60")
@@ -49,7 +50,7 @@ def test_replacement_without_overlap_names_the_kubelets(cluster):
     arguments = ["rotate_ca", "kubernetes", "overlap=False"]
     assert "The kubelets of controller-1, worker-1 are cut off" in cluster.run(*arguments, status=1)
     scripts = SCRIPT.findall(cluster.run(*arguments, "confirm=True"))
-    cluster.lab.kubectl("wait", "--for=condition=Ready=Unknown", "--timeout=120s", "nodes", "--all")
+    cluster.lab.kubectl("wait", "--for=condition=Ready=Unknown", f"--timeout={TIMEOUT_S}s", "nodes", "--all")
     assert SCRIPT.findall(cluster.run("status", "timeout_s=60", status=1)) == scripts
     for script in scripts:
         ssh(cluster, *script)

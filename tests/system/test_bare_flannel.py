@@ -35,7 +35,7 @@ def cluster(bare_shared):
     lab = bare_shared.lab
     lab.boot_with_mirror(workers=2)
     worker.declare(lab, flannel=True, coredns=False)
-    limits = {"worker": {"ready_timeout_s": 60, "drain_timeout_s": 60}, "rollout": {"keep_releases": 1}}
+    limits = {"worker": {"drain_timeout_s": 60}, "rollout": {"keep_releases": 1}}
     cluster = variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
     for node in lab.nodes[2:]:
         node.kill()

@@ -5,6 +5,7 @@ import json
 import pytest
 from kclab import worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes.two_workers import problems, run, shell
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
@@ -31,7 +32,7 @@ def test_pods_reach_each_other_through_a_tunnel_of_ipv6(cluster):
     for name in NODES:
         overrides = json.dumps({"spec": {"nodeName": name, "terminationGracePeriodSeconds": 0}})
         cluster.kubectl("run", name, f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
-    cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", "--timeout=90s")
+    cluster.kubectl("wait", "--for=condition=Ready", "pods", "--all", f"--timeout={TIMEOUT_S}s")
     address = cluster.kubectl("get", "pod", NODES[0], "-o", "jsonpath={.status.podIP}").stdout
     assert address.startswith("fd10:200:")
     ping = ["exec", NODES[1], "--", "ping", "-c1", "-W2", "-s4000", address]

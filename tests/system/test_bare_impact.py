@@ -7,6 +7,7 @@ import shlex
 import pytest
 from kclab import master, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import busy, webhook
 from tests.support.nodes.busy import flags, manifest, once, report, run
 from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, UNREHEARSED, merge, variant
@@ -214,7 +215,7 @@ def test_override_holds_for_one_run_and_the_way_back_passes(cluster):
     cluster.kubectl("scale", "deployment/web", "--replicas=1")
     cluster.pillar()
     assert report(cluster, "deploy")["affected"] == []
-    cluster.kubectl("rollout", "status", "-n", "monitoring", "daemonset/node-agent", "--timeout=120s")
+    cluster.kubectl("rollout", "status", "-n", "monitoring", "daemonset/node-agent", f"--timeout={TIMEOUT_S}s")
 
 
 def test_harmful_edit_lets_no_certificate_expire(cluster):

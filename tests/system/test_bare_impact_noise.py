@@ -7,6 +7,7 @@ import pytest
 from kclab import binaries, worker
 from kclab.master import RELEASE
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import busy
 from tests.support.nodes.busy import document, flags, manifest, once, report, run
 from tests.support.nodes.variants import NO_POD_SECURITY, NO_SHUTDOWN_DELAY, variant
@@ -135,7 +136,7 @@ def cluster(bare_shared):
     cluster.pillar({"release": PREVIOUS_RELEASE})
     run(cluster, "deploy")
     busy.create(cluster.kubectl, *admission(), busy.phantom(), *busy.mixed(range(21), {}), *busy.mixed(range(21, 85)))
-    cluster.kubectl("rollout", "status", "-n", "team-0", "deployment/app-14", "--timeout=180s")
+    cluster.kubectl("rollout", "status", "-n", "team-0", "deployment/app-14", f"--timeout={TIMEOUT_S}s")
     busy.create(cluster.kubectl, *noise())
     with Users(cluster.kubectl):
         yield cluster

@@ -12,6 +12,7 @@ import pytest
 import yaml
 from kclab import master, network, packages, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import busy, vrrp
 from tests.support.nodes.variants import SHORT_REHEARSAL, variant
 
@@ -195,6 +196,6 @@ def test_a_worker_joins_on_ipv6(alone):
     busy.allow_host_access(alone.kubectl)
     pod = ["run", "hello", f"--image={worker.POD_IMAGE}", "--restart=Never", '--overrides={"spec": {"hostNetwork": true}}']
     alone.kubectl(*pod, "--", "echo", "hello")
-    alone.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s", "pod/hello")
+    alone.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", f"--timeout={TIMEOUT_S}s", "pod/hello")
     for one in alone.nodes:
         assert alone.kubectl(f"--server=https://[{one.ipv6}]:6443", "logs", "hello").stdout == "hello\n"

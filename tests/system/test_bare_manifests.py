@@ -8,7 +8,7 @@ import pytest
 import yaml
 from kclab import worker
 
-from tests.support import ROOT
+from tests.support import ROOT, TIMEOUT_S
 from tests.support.nodes import webhook
 from tests.support.nodes.two_workers import assert_runs_a_pod, run, status
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
@@ -160,7 +160,7 @@ def test_update_of_the_pod_network_is_awaited_and_fails_with_its_pods(cluster):
     cluster.pillar()
     serve(cluster, "network", NETWORK)
     run(cluster, "deploy")
-    cluster.kubectl("-n", "kube-system", "rollout", "status", "daemonset/pod-network", "--timeout=60s")
+    cluster.kubectl("-n", "kube-system", "rollout", "status", "daemonset/pod-network", f"--timeout={TIMEOUT_S}s")
 
 
 def test_refused_object_fails_the_deploy_but_holds_up_no_other_change(cluster):

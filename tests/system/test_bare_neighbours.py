@@ -12,6 +12,7 @@ import pytest
 import yaml
 from kclab import master, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import released, stored
 from tests.support.nodes.advice import follow, run
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
@@ -75,7 +76,7 @@ def test_first_cluster_leaves_the_second_alone(cluster):
     assert any("controller-1" in name for name in names)
     assert [name for name in names if "controller-2" in name or "worker-1" in name] == []
     cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
-    cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
+    cluster.kubectl("rollout", "status", "deployment/hello", f"--timeout={TIMEOUT_S}s")
 
 
 def test_changelog_repairs_what_the_previous_release_did(cluster):
@@ -90,7 +91,7 @@ def test_changelog_repairs_what_the_previous_release_did(cluster):
     follow(cluster, "salt-run k8s_rollout.deploy old")
     assert authority.read_text() == own
     cluster.kubectl("run", "afterwards", f"--image={worker.POD_IMAGE}")
-    cluster.kubectl("wait", "--for=condition=Ready", "--timeout=120s", "pod/afterwards")
+    cluster.kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", "pod/afterwards")
     assert cluster.kubectl("exec", "afterwards", "--", "hostname").stdout == "afterwards\n"
     cluster.kubectl("delete", "pod", "afterwards", "--now")
 

@@ -6,6 +6,7 @@ import time
 import pytest
 from kclab import addons, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import policies
 from tests.support.nodes.kubelets import objects
 from tests.support.nodes.two_workers import WORKERS, expect, follow, problems, run, shell, started, status
@@ -21,7 +22,7 @@ def cluster(bare_shared):
     lab.boot_with_mirror(workers=2)
     worker.declare(lab)
     workers = {node.name: {"address": [node.address, node.ipv6]} for node in lab.workers}
-    settings = {"worker": {"ready_timeout_s": 60, "drain_timeout_s": 90}, "cluster": RANGES, "workers": workers}
+    settings = {"worker": {"drain_timeout_s": 90}, "cluster": RANGES, "workers": workers}
     cluster = variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, settings, controllers=1)
     for node in lab.nodes[2:]:
         node.kill()
@@ -44,7 +45,7 @@ def first_request(cluster, namespace, name, hook=False):
     spec = {"containers": [container], "restartPolicy": "Never", "nodeName": "worker-1"}
     policies.apply(cluster, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec})
     cluster.kubectl(
-        "wait", f"--namespace={namespace}", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=90s"
+        "wait", f"--namespace={namespace}", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", f"--timeout={TIMEOUT_S}s"
     )
     outcome = cluster.kubectl("logs", f"--namespace={namespace}", name).stdout.split()
     cluster.kubectl("delete", "pod", f"--namespace={namespace}", name, "--wait=false")

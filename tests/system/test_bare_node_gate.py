@@ -10,6 +10,7 @@ from kclab import worker
 from tests.support.nodes import webhook
 from tests.support.nodes.signals import signalled
 from tests.support.nodes.two_workers import (
+    IMPATIENT,
     WORKERS,
     assert_runs_a_pod,
     deployed,
@@ -26,8 +27,6 @@ from tests.support.nodes.variants import NO_POD_SECURITY, merge
 
 BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
 UNINITIALIZED = "kubernetes-controller/uninitialized"
-# The default. A node with a new range is tried again once its former pods have ended, which the fixture's limit may not allow.
-PATIENT = {"worker": {"ready_timeout_s": 120}}
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +70,7 @@ def test_idle_kube_proxy_is_rolled_back(cluster):
 
 def test_killed_run_does_not_take_its_damage_for_the_baseline(cluster):
     before = started(cluster)
-    cluster.pillar(BAD_IMAGE)
+    cluster.pillar(merge(IMPATIENT, BAD_IMAGE))
     signalled(cluster, ["k8s_rollout.deploy"], after="worker-1 works as before: after", signal="KILL")
     overrides = json.dumps({"spec": {"nodeName": "worker-1", "terminationGracePeriodSeconds": 0}})
     cluster.kubectl("run", "stuck", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
@@ -157,7 +156,6 @@ def test_reboot_stops_at_a_node_that_runs_no_pod(cluster):
 def test_deleted_node_runs_pods_in_its_new_range(cluster):
     former = spec(cluster, "worker-2")["podCIDR"]
     cluster.kubectl("delete", "node", "worker-2")
-    cluster.pillar(PATIENT)
     assert "has another pod range now" in run(cluster, "deploy")
     assert spec(cluster, "worker-2")["podCIDR"] != former
     assert_runs_a_pod(cluster, "worker-2")
@@ -166,10 +164,10 @@ def test_deleted_node_runs_pods_in_its_new_range(cluster):
 def test_node_that_is_declared_again_stays_tainted_until_it_runs_pods(cluster):
     cluster.pillar({"workers": {"worker-2": None}})
     run(cluster, "deploy", "remove=worker-2")
-    cluster.pillar(BAD_IMAGE)
+    cluster.pillar(merge(IMPATIENT, BAD_IMAGE))
     assert f"It keeps the taint {UNINITIALIZED}" in run(cluster, "deploy", status=1)
     assert UNINITIALIZED in str(spec(cluster, "worker-2")["taints"]) and ("worker-2", "NodeUninitialized") in problems(cluster)
-    cluster.pillar(PATIENT)
+    cluster.pillar()
     run(cluster, "deploy")
     assert_runs_a_pod(cluster, "worker-2")
 
@@ -182,7 +180,7 @@ def test_renamed_worker_runs_pods(cluster):
         shell(cluster, "salt-master", f"cd /etc/salt/pki/master/minions; mv {former} {name}")
         shell(cluster, "worker-2", "systemctl start salt-minion")
         cluster.wait_for("the minion", lambda name=name: not cluster.lab.salt(name, "test.ping", check=False).returncode)
-        cluster.pillar({"workers": {former: None, name: "10.8.0.202"}, **PATIENT})
+        cluster.pillar({"workers": {former: None, name: "10.8.0.202"}})
         assert f"Next: salt-run k8s_rollout.deploy remove={former}" in run(cluster, "deploy", status=1)
         assert f"Its machine is {name} now" in run(cluster, "deploy", f"remove={former}")
         assert_runs_a_pod(cluster, name)

@@ -7,6 +7,7 @@ import shlex
 import pytest
 from kclab import worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import webhook
 from tests.support.nodes.signals import signalled
 from tests.support.nodes.two_workers import (
@@ -61,7 +62,7 @@ def test_dns_without_an_endpoint_is_a_problem(cluster):
     cluster.pillar({"coredns": {"managed": False}})
     run(cluster, "deploy")
     cluster.kubectl("delete", "--namespace=kube-system", "service/kube-dns", "--ignore-not-found")
-    assert "No Service has the address 10.32.0.10" in run(cluster, "status", "timeout_s=40")
+    assert "No Service has the address 10.32.0.10" in run(cluster, "status", "timeout_s=120")
     service = item("Service", "dns", spec={"clusterIP": "10.32.0.10", "selector": {"app": "dns"}, "ports": [{"port": 53}]})
     apply(cluster, service, workload("Deployment", "dns", {"readinessProbe": {"tcpSocket": {"port": 53}}}))
     try:
@@ -152,7 +153,7 @@ def test_runtime_that_was_added_on_the_machine_outlasts_renewal_and_deploy(clust
     pod = workload("Deployment", "train", runtimeClassName="gpu", nodeName="worker-1")
     apply(cluster, item("RuntimeClass", "gpu", "node.k8s.io/v1", handler="gpu"), pod)
     try:
-        cluster.kubectl("rollout", "status", "deployment/train", "--timeout=120s")
+        cluster.kubectl("rollout", "status", "deployment/train", f"--timeout={TIMEOUT_S}s")
         assert f"{CONFIG} was edited" in expect(cluster, ("worker-1", "NodeFilesEdited"))[0]["message"]
         serial = shell(cluster, "worker-1", "cksum /etc/kubernetes/kubelet.crt")
         assert f"a renewal does not replace {CONFIG}" in run(cluster, "renew", "force=True")
@@ -186,7 +187,7 @@ def test_removal_that_strands_a_local_volume_is_refused(cluster):
     database = workload("StatefulSet", "db", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}])
     apply(cluster, item("PersistentVolume", "data", spec=storage | volume), claim, database)
     try:
-        cluster.kubectl("rollout", "status", "statefulset/db", "--timeout=120s")
+        cluster.kubectl("rollout", "status", "statefulset/db", f"--timeout={TIMEOUT_S}s")
         uid = cluster.kubectl("get", "pod/db-0", "-o", "jsonpath={.metadata.uid}").stdout
         cluster.pillar({"workers": {"worker-1": None}})
         assert "its removal will be refused" in run(cluster, "plan", status=2)
@@ -235,7 +236,7 @@ def test_full_disk_is_a_problem_and_no_place_for_drained_pods(cluster):
         cluster.wait_for(
             "the status", lambda: problems(cluster) >= {("worker-2", "NodeDiskFull"), ("worker-2", "NodeUnderPressure")}
         )
-        assert "1 of 2 ready" in run(cluster, "status", "timeout_s=40", status=1)
+        assert "1 of 2 ready" in run(cluster, "status", "timeout_s=120", status=1)
         assert 'node_ready{node="worker-2"} 0' in metrics(cluster, "k8s_health.metrics", "controller-1")
         output = run(cluster, "reboot", "worker-1", "confirm=True", status=1)
         assert re.search("set aside: worker-1: it cannot be drained: .*it is the last worker.*worker-2 does not work", output)

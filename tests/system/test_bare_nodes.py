@@ -11,6 +11,7 @@ import pytest
 from kclab import binaries, packages, worker
 from kclab.master import RELEASE, wait_for_minions
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import busy, by_hand, probes, webhook
 from tests.support.nodes.kubelets import NODES, WORKERS, objects, once, pids, run
 from tests.support.nodes.signals import signalled
@@ -159,13 +160,13 @@ def test_cpu_manager_policy_changes_by_the_steps_of_the_manual(cluster, service,
     assert "It was rolled back" in run(cluster, "deploy", status=1)
     assert pods(cluster) == running
 
-    cluster.kubectl("drain", node.name, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=120s")
+    cluster.kubectl("drain", node.name, "--ignore-daemonsets", "--delete-emptydir-data", f"--timeout={TIMEOUT_S}s")
     node.exec(["sh", "-ec", f"systemctl stop kubelet; rm {state}"])
     run(cluster, "deploy")
     cluster.kubectl("uncordon", node.name)
     assert json.loads(node.exec(["cat", state]).stdout)["policyName"] == policy
     cluster.kubectl("rollout", "restart", "deployment/web")
-    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=120s")
+    cluster.kubectl("rollout", "status", "deployment/web", f"--timeout={TIMEOUT_S}s")
     cluster.wait_for("the former pods to end", lambda: len(objects(cluster, "pods", "--selector=app=web")) == len(running))
     assert node.name in [name for name, _ in pods(cluster).values()]
 
@@ -258,11 +259,11 @@ def test_blocked_drain_names_pod_and_budget(cluster, service):
     webhook.spread(cluster)
     # A budget that only lacks a pod may recover, so the roll tries the drain. One that never allows an eviction is not tried.
     cluster.kubectl("create", "quota", "two", "--hard=pods=2")
-    cluster.kubectl("wait", "quota/two", "--for=jsonpath={.status.used.pods}=2", "--timeout=120s")
+    cluster.kubectl("wait", "quota/two", "--for=jsonpath={.status.used.pods}=2", f"--timeout={TIMEOUT_S}s")
     # In this order, because Kubernetes counts for a budget again when it or a pod changes, and not when a Deployment is scaled.
     cluster.kubectl("scale", "deployment/web", "--replicas=3")
     cluster.kubectl("patch", "pdb", "web", "--patch", '{"spec": {"minAvailable": null, "maxUnavailable": 1}}')
-    cluster.kubectl("wait", "pdb/web", "--for=jsonpath={.status.expectedPods}=3", "--timeout=120s")
+    cluster.kubectl("wait", "pdb/web", "--for=jsonpath={.status.expectedPods}=3", f"--timeout={TIMEOUT_S}s")
     cluster.pillar(older)
     output = run(cluster, "deploy", "skip=controller-*", once(worker={"drain_timeout_s": 8}), status=1)
     for name in WORKERS:
@@ -333,7 +334,7 @@ def test_worker_that_was_set_up_by_hand_keeps_runtime_and_pods(cluster, service)
     # Only declared nodes get Flannel.
     overrides = json.dumps({"spec": {"nodeName": node.name, "hostNetwork": True, "terminationGracePeriodSeconds": 0}})
     cluster.kubectl("run", "kept", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/kept", "--timeout=60s")
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/kept", f"--timeout={TIMEOUT_S}s")
     runtime = pids(cluster, [node.name], "containerd"), node.exec(["cat", "/etc/containerd/config.toml"]).stdout
     worker.declare(lab)
     assert "restart (set up by hand)" in run(cluster, "deploy", "--out=json")
@@ -349,7 +350,7 @@ def test_dead_worker_blocks_nothing(cluster, service):
     cluster.pillar({"scheduler": {"settings": {"v": 1}}})
     assert "has reached all nodes but worker-3" in run(cluster, "deploy")
     assert len(cluster.renewed(control_plane)) == 2
-    cluster.kubectl("wait", "--for=condition=Ready=Unknown", "node/worker-3", "--timeout=120s")
+    cluster.kubectl("wait", "--for=condition=Ready=Unknown", "node/worker-3", f"--timeout={TIMEOUT_S}s")
     assert f"Nodes: 4 of 5 ready ({RELEASE}); not ready: worker-3" in run(cluster, "status", "timeout_s=60", status=1)
     assert "signer CA: rotated" in run(cluster, "rotate_ca", "signer")
     assert "is declared" in run(cluster, "evict", "worker-3", status=1)
@@ -360,13 +361,13 @@ def test_worker_that_missed_a_rotation_catches_up(cluster, service):
     cluster.lab.power_on(["worker-3"])
     wait_for_minions(cluster.lab.master, cluster.lab.workers, 120)
     assert "worker-3 got new credentials" in run(cluster, "deploy")
-    cluster.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=60s")
+    cluster.kubectl("wait", "--for=condition=Ready", "nodes", "--all", f"--timeout={TIMEOUT_S}s")
 
 
 def test_dead_worker_is_removed_once_its_kubelet_is_silent(cluster, service):
     cluster.lab.node("worker-3").kill()
     cluster.pillar({"scheduler": {"settings": {"v": 1}}, "workers": {"worker-3": None}})
     assert "Its kubelet runs, and would register again" in run(cluster, "deploy", "confirm=True", status=1)
-    cluster.kubectl("wait", "--for=condition=Ready=Unknown", "node/worker-3", "--timeout=120s")
+    cluster.kubectl("wait", "--for=condition=Ready=Unknown", "node/worker-3", f"--timeout={TIMEOUT_S}s")
     run(cluster, "deploy", "confirm=True")
     assert [*objects(cluster)] == NODES

@@ -1,5 +1,6 @@
 """What is left on the disk of a removed worker. test_bare_members.py has the removal of controllers."""
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import leaks
 from tests.support.nodes.two_workers import deployed, run
 
@@ -25,7 +26,7 @@ def test_removed_workers_keep_no_key_or_password(bare):
         assert "is still a node" in str(cluster.salt("k8s_node.uninstall", target=second.name))
 
         second.kill()
-        cluster.kubectl("wait", "--for=condition=Ready=Unknown", f"node/{second.name}", "--timeout=120s")
+        cluster.kubectl("wait", "--for=condition=Ready=Unknown", f"node/{second.name}", f"--timeout={TIMEOUT_S}s")
         cluster.pillar({"workers": {first.name: None, second.name: None}, "coredns": {"managed": False}})
         output = run(cluster, "deploy", f"remove={first.name},{second.name}", "ignore=plain-mirror,last-worker,drain")
         assert f"If it comes back, delete them: salt {second.name} k8s_node.uninstall" in output

@@ -7,6 +7,7 @@ import pytest
 import yaml
 from kclab import worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import busy
 from tests.support.nodes.signals import signalled
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
@@ -53,7 +54,7 @@ def start_pod(cluster):
     busy.allow_host_access(cluster.kubectl)
     cluster.kubectl("delete", "pod", "client", "--ignore-not-found")
     cluster.kubectl("create", "-f", "-", input=json.dumps(POD))
-    cluster.kubectl("wait", "pod/client", "--for=condition=Ready", "--timeout=180s")
+    cluster.kubectl("wait", "pod/client", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s")
 
 
 def assert_pod_is_served(cluster):

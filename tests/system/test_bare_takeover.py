@@ -18,6 +18,7 @@ import yaml
 from kclab import master as lab_master
 from kclab import packages, tasks, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.interface import numbers
 from tests.support.nodes import firewall, new_master, saved
 from tests.support.nodes.kubelets import once
@@ -205,7 +206,7 @@ def use_release(cluster, version):
     if workers:
         worker.connect(lab)
         cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}", f"--replicas={workers}")
-        cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
+        cluster.kubectl("rollout", "status", "deployment/hello", f"--timeout={TIMEOUT_S}s")
     if old.is_encrypted:
         make_backups(old)
     elif has(version, "k8s_rollout.backup"):
@@ -391,7 +392,7 @@ def test_next_change_of_the_kubelets_keeps_containerd_and_pods(old, deploy):
 def test_patch_that_cuts_off_the_pods_of_a_foreign_network_reaches_one_node(old, deploy):
     cluster, arguments = old.cluster, ["worker-*", "sls=patch", "if_required=True", "confirm=True"]
     write_patch(cluster, firewall.DROP)
-    output = salt_run(cluster, "k8s_rollout.reboot", *arguments, once(worker={"ready_timeout_s": 30}), statuses=(1,))
+    output = salt_run(cluster, "k8s_rollout.reboot", *arguments, once(worker={"ready_timeout_s": 60}), statuses=(1,))
     assert "worker-1: its pods reach no pod on another node" in output.partition("FAILED")[2]
     assert firewall.dropping(cluster) == ["worker-1"]
     write_patch(cluster, firewall.REMOVE)

@@ -10,6 +10,7 @@ import pytest
 from kclab import master as lab_master
 from kclab import tasks, worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import advice
 from tests.support.nodes.kubelets import objects
 from tests.support.nodes.released import RELEASES, install, uninstall
@@ -62,7 +63,7 @@ def old(bare_shared):
         runner(cluster, "k8s_rollout.deploy")
         worker.connect(lab)
         cluster.kubectl("apply", "-f", "-", input=json.dumps(AGENT))
-        cluster.kubectl("rollout", "status", "deployment/agent", "--timeout=120s")
+        cluster.kubectl("rollout", "status", "deployment/agent", f"--timeout={TIMEOUT_S}s")
         cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=key=value")
         runner(cluster, "k8s_rollout.backup")
         (plain,) = backups(cluster, "*.tar")
@@ -104,5 +105,5 @@ def test_plain_backup_restores_and_privileged_pods_are_still_admitted(old):
     assert containers(cluster) == old.containers
 
     assert "would violate PodSecurity" in cluster.kubectl("rollout", "restart", "deployment/agent").stderr
-    cluster.kubectl("rollout", "status", "deployment/agent", "--timeout=120s")
+    cluster.kubectl("rollout", "status", "deployment/agent", f"--timeout={TIMEOUT_S}s")
     assert [deployment["status"]["readyReplicas"] for deployment in objects(cluster, "deployments").values()] == [1]

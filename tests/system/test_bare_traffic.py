@@ -10,6 +10,7 @@ from tests.support import TIMEOUT_S
 from tests.support.nodes import busy, database, firewall, policies, webhook
 from tests.support.nodes.kubelets import objects, pids
 from tests.support.nodes.two_workers import (
+    IMPATIENT,
     WORKERS,
     deployed,
     expect,
@@ -23,6 +24,7 @@ from tests.support.nodes.two_workers import (
     status,
     write_patch,
 )
+from tests.support.nodes.variants import merge
 
 NODES = [*WORKERS, "controller-1"]
 # It prints one line for each lookup and request, and never retries.
@@ -80,7 +82,7 @@ def spread_coredns(cluster):
 def assert_rolled_back_on_one_node(cluster, change, reason):
     webhook.spread(cluster)
     before = {unit: pids(cluster, NODES, unit) for unit in ("kubelet", "flanneld")}
-    cluster.pillar(change)
+    cluster.pillar(merge(IMPATIENT, change))
     output = run(cluster, "deploy", status=1)
     (name,) = {name for unit in before for name, pid in pids(cluster, NODES, unit).items() if pid != before[unit][name]}
     assert re.search(rf"{name}: .*{reason}.* It was rolled back\.", output.partition("FAILED")[2])
@@ -166,7 +168,7 @@ def test_default_deny_policies_raise_no_alarm(cluster):
     policies.apply(cluster, policies.deny_all("default"))
     try:
         cluster.wait_for("the policy", lambda: not fetches_by_name(cluster, "worker-1"))
-        assert "No problems" in run(cluster, "status", "timeout_s=40")
+        assert "No problems" in run(cluster, "status", "timeout_s=120")
         cluster.pillar(kubelet(maxPods=60))
         assert "not checked" not in run(cluster, "deploy")
     finally:

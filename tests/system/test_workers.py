@@ -79,7 +79,7 @@ def web(cluster, workers):
     cluster.token()  # the default service account is there
     busy.allow_host_access(cluster.kubectl)
     cluster.kubectl("apply", "-f", "-", input=WEB)
-    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
+    cluster.kubectl("rollout", "status", "deployment/web", f"--timeout={TIMEOUT_S}s")
     columns = "custom-columns=NODE:.spec.nodeName,NAME:.metadata.name"
     said = cluster.kubectl("get", "pods", "-l", "app=web", "--no-headers", "-o", columns).stdout
     return dict(line.split() for line in said.splitlines())

@@ -5,6 +5,8 @@ import json
 
 from kclab import worker
 
+from tests.support import TIMEOUT_S
+
 KINDS = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job", "ReplicaSet", "ReplicationController")
 VERSIONS = {"CronJob": "batch/v1", "Job": "batch/v1", "ReplicationController": "v1"}
 CONTAINER = {"name": "main", "image": worker.POD_IMAGE, "command": ["sleep", "86400"]}
@@ -95,7 +97,7 @@ def as_release_1_33_stored(kubectl, namespace, name):
     path = f"/apis/apps/v1/namespaces/{namespace}/controllerrevisions"
     kubectl("create", "--raw", path, "-f", "-", input=json.dumps(revision, sort_keys=True, separators=(",", ":")))
     create(kubectl, document("apps/v1", "StatefulSet", namespace, name, spec=stateful_set["spec"]))
-    kubectl("rollout", "status", "-n", namespace, f"statefulset/{name}", "--timeout=120s")
+    kubectl("rollout", "status", "-n", namespace, f"statefulset/{name}", f"--timeout={TIMEOUT_S}s")
 
 
 def run(cluster, command, *arguments, status=0):

@@ -29,4 +29,4 @@ def join(lab, nodes):
         lab.salt_run("k8s_rollout.worker", node.name, node.address)
     lab.salt("-L", ",".join(node.name for node in nodes), "state.apply", "kubernetes_controller.worker", timeout=TIMEOUT_S)
     for node in nodes:
-        lab.kubectl("wait", "--for=create", "--timeout=120s", f"node/{node.name}")
+        lab.kubectl("wait", "--for=create", f"--timeout={TIMEOUT_S}s", f"node/{node.name}")

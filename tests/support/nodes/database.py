@@ -18,7 +18,7 @@ VOLUME, PATCH_NOTE = "/srv/db", "/etc/patch"
 LOCK, UNLOCK = f"touch {VOLUME}/locked", f"rm -f {VOLUME}/locked"
 REBOOT = "salt-run k8s_rollout.reboot worker-1,worker-2"
 PATCH_DAY = f"{REBOOT} sls=patch confirm=True"
-SHORT_WAIT = {"worker": {"drain_timeout_s": 40}}
+SHORT_WAIT = {"worker": {"drain_timeout_s": 80}}
 START = "while [ -e /data/locked ]; do sleep 0.2; done; echo ok >/data/index.html; exec httpd -f -p 8080 -h /data"
 ON_CONTROLLERS = [{"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"}]
 

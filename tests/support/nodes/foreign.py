@@ -140,7 +140,7 @@ class Foreign:
 
     def run_pod(self, name):
         self.kubectl("run", name, f"--image={worker.POD_IMAGE}")
-        self.kubectl("wait", "--for=condition=Ready", "--timeout=180s", f"pod/{name}")
+        self.kubectl("wait", "--for=condition=Ready", f"--timeout={TIMEOUT_S}s", f"pod/{name}")
 
     def containers(self):
         (status,) = json.loads(self.kubectl("get", "pod", "kept", "-o", "json"))["status"]["containerStatuses"]

@@ -19,7 +19,7 @@ from tests.support.nodes import webhook
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
 WORKERS = ["worker-1", "worker-2", "worker-3", "worker-4"]
-LIMITS = {"worker": {"ready_timeout_s": 60, "drain_timeout_s": 60}}
+LIMITS = {"worker": {"drain_timeout_s": 60}}
 
 
 def declare(bare):

@@ -4,6 +4,7 @@ import json
 
 from kclab import worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes.kubelets import objects
 from tests.support.nodes.two_workers import WORKERS
 
@@ -74,7 +75,7 @@ def install(cluster):
 
 
 def _await(cluster):
-    cluster.kubectl("rollout", "status", "deployment", f"--namespace={NAMESPACE}", "--timeout=120s")
+    cluster.kubectl("rollout", "status", "deployment", f"--namespace={NAMESPACE}", f"--timeout={TIMEOUT_S}s")
 
 
 def service_addresses(cluster):

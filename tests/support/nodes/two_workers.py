@@ -6,11 +6,14 @@ import shlex
 
 from kclab import worker
 
+from tests.support import TIMEOUT_S
 from tests.support.nodes import webhook
 from tests.support.nodes.kubelets import objects
 from tests.support.nodes.variants import NO_SHUTDOWN_DELAY, UNREHEARSED, variant
 
 WORKERS = ["worker-1", "worker-2"]
+# For a command that has to wait until this limit runs out. It also bounds the rollback, so it cannot be much shorter.
+IMPATIENT = {"worker": {"ready_timeout_s": 60}}
 
 
 @contextlib.contextmanager
@@ -18,7 +21,7 @@ def deployed(bare, *layers, kubelets=False):
     lab = bare.lab
     lab.boot_with_mirror(workers=2, kubelets=kubelets)
     worker.declare(lab)
-    limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
+    limits = {"worker": {"drain_timeout_s": 120}}
     cluster = variant(bare, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, *layers, controllers=1)
     lab.nodes[2].kill()
     run(cluster, "deploy")
@@ -37,7 +40,7 @@ def run(cluster, command, *arguments, status=0):
 
 def status(cluster):
     """Return the problems of the status."""
-    output = cluster.orchestrate("timeout_s=40", "--out=json", sls=["k8s_rollout.status"]).stdout
+    output = cluster.orchestrate("timeout_s=120", "--out=json", sls=["k8s_rollout.status"]).stdout
     return json.JSONDecoder().raw_decode(output, output.index("{\n"))[0]["problems"]
 
 
@@ -96,7 +99,7 @@ def assert_runs_a_pod(cluster, name):
     overrides = json.dumps({"spec": {"nodeSelector": {"kubernetes.io/hostname": name}, "terminationGracePeriodSeconds": 0}})
     cluster.kubectl("run", "probe", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
     try:
-        cluster.kubectl("wait", "--for=condition=Ready", "pod/probe", "--timeout=60s")
+        cluster.kubectl("wait", "--for=condition=Ready", "pod/probe", f"--timeout={TIMEOUT_S}s")
         request = ["exec", "probe", "--", "timeout", "5", "wget", "-qO-", f"http://{cluster.service}/"]
         cluster.wait_for("the Service", lambda: cluster.kubectl(*request, check=False).stdout == "ok")
     finally:

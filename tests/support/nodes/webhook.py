@@ -103,7 +103,7 @@ def serve(kubectl, replicas=2):
     apply("apps/v1", "Deployment", spec={"replicas": replicas, "selector": selector, "template": template})
     apply("policy/v1", "PodDisruptionBudget", spec={"minAvailable": 1, "selector": selector})
     apply("v1", "Service", spec={"selector": LABELS, "ports": ports})
-    kubectl("rollout", "status", "deployment/web", "--timeout=120s")
+    kubectl("rollout", "status", "deployment/web", f"--timeout={TIMEOUT_S}s")
     return kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}").stdout, certificate
 
 
