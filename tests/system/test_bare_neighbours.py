@@ -129,5 +129,8 @@ def test_last_worker_is_removed_only_by_name(cluster):
     path.write_text("#!yaml\n" + yaml.safe_dump(declared))
     process = run(cluster, "deploy", "new", "confirm=True")
     assert (process.returncode, cluster.kubectl("get", "nodes", "-o", "name").stdout) == (1, "node/worker-1\n")
-    assert "Removed worker-1." in follow(cluster, process.stdout.partition("To remove them: ")[2].splitlines()[0])
+    refusal = follow(cluster, "! " + process.stdout.partition("To remove them: ")[2].splitlines()[0])
+    assert "Deployment default/hello would have no place" in refusal
+    cluster.kubectl("delete", "deployment/hello", "--cascade=foreground")
+    assert "Removed worker-1." in follow(cluster, refusal.partition("Next: ")[2].splitlines()[0])
     assert cluster.kubectl("get", "nodes", "-o", "name").stdout == ""
