@@ -24,7 +24,7 @@ from tests.support.nodes import firewall, new_master, saved
 from tests.support.nodes.kubelets import once
 from tests.support.nodes.released import DESTINATION, IDENTITY, PKI, RECORDS, RELEASES, install, uninstall
 from tests.support.nodes.stored import last_set
-from tests.support.nodes.two_workers import write_patch
+from tests.support.nodes.two_workers import IMPATIENT, write_patch
 from tests.support.nodes.variants import SHORT_REHEARSAL
 
 # What the first rollout after the update may change of a component, and what it restarts on a worker. The upgrade steps in
@@ -392,7 +392,7 @@ def test_next_change_of_the_kubelets_keeps_containerd_and_pods(old, deploy):
 def test_patch_that_cuts_off_the_pods_of_a_foreign_network_reaches_one_node(old, deploy):
     cluster, arguments = old.cluster, ["worker-*", "sls=patch", "if_required=True", "confirm=True"]
     write_patch(cluster, firewall.DROP)
-    output = salt_run(cluster, "k8s_rollout.reboot", *arguments, once(worker={"ready_timeout_s": 60}), statuses=(1,))
+    output = salt_run(cluster, "k8s_rollout.reboot", *arguments, once(**IMPATIENT), statuses=(1,))
     assert "worker-1: its pods reach no pod on another node" in output.partition("FAILED")[2]
     assert firewall.dropping(cluster) == ["worker-1"]
     write_patch(cluster, firewall.REMOVE)
